@@ -36,6 +36,8 @@ export interface TransportCall extends LockdCall {
   readonly repeatKey?: string | undefined;
   /** Raises the time for which the only server may be silent, without limiting the call. */
   readonly silenceMsMin?: number | undefined;
+  /** A holder's call waits for a server's restart, but not beyond the time that this returns. */
+  readonly leaseLeftMs?: (() => number) | undefined;
   /** Overrides the client's backoff for a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
 }

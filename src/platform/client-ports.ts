@@ -25,7 +25,7 @@ export const systemClientRandom: ClientRandom = { fraction: Math.random };
 
 /** Options shared by sessions and the HTTP client. */
 export interface CommonOptions {
-  /** Retries after a failure; negative: unlimited. Default 5. */
+  /** Retries after a failure; negative: unlimited. Default 5, and for a holder's calls 5 s. */
   failureRetries?: number | undefined;
   /**
    * Timeout in milliseconds for closing and for automatic releases. Default 5000; for releases

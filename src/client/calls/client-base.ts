@@ -8,6 +8,7 @@ import { BusyMap, BusySet } from "../../platform/bytes/busy-map.ts";
 import { callOptions, defaultOwner, transportOptions } from "./call-options.ts";
 import type { Call } from "./call-types.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
+import { type LeaseLeft, leaseLeftIn, shortestLeftMs } from "./holder-calls.ts";
 
 /** Called with the URL of a server that says it is about to shut down. */
 export type DrainListener = (endpoint: string) => void;
@@ -22,6 +23,7 @@ export interface OpenSession {
     readonly over: boolean;
     readonly dirty: boolean;
     readonly isCommitted: boolean;
+    readonly leftMs?: LeaseLeft;
     atEnd(run: (leaseOver: boolean) => void): void;
   };
   /** True if its changes may be incomplete until its holder commits them. */
@@ -103,12 +105,20 @@ export class ClientBase<Shared extends ClientShared = ClientShared> {
   carrierCall(options: Call<object> | undefined): TransportCall {
     if (this.shared.isOver) throw closedError();
     const { signal, timeoutMs, correlationId = this.correlationId } = callOptions(options);
-    return { signal, timeoutMs, correlationId };
+    return { signal, timeoutMs, correlationId, leaseLeftMs: leaseLeftIn(options) };
+  }
+
+  /** Like `transportOptions`. The call is a holder's if we have a lease in its transaction. */
+  callIn(txnId: string | undefined, options: Call<object> | undefined): TransportCall {
+    const call = transportOptions(this, options);
+    if (txnId === undefined || call.leaseLeftMs !== undefined) return call;
+    const leases = () => this.shared.sessionsByTxn.get(txnId)?.map(({ lease }) => lease) ?? [];
+    return { ...call, leaseLeftMs: () => shortestLeftMs(leases().filter(({ over }) => !over)) };
   }
 
   /** Like `transportOptions`, for a call that takes a lease. */
   notingCall(options: Call<object> | undefined): NotingCall {
-    const { signal, timeoutMs, correlationId } = transportOptions(this, options);
+    const { signal, timeoutMs, correlationId, leaseLeftMs } = transportOptions(this, options);
     const onEndpoint = (url: string): void => {
       call.endpoint = url;
     };
@@ -116,7 +126,16 @@ export class ClientBase<Shared extends ClientShared = ClientShared> {
       call.sentAt ??= this.options.clock.monotonicMs();
     };
     const sentAt = undefined as number | undefined;
-    const call = { signal, timeoutMs, correlationId, endpoint: "", onEndpoint, sentAt, onSend };
+    const call = {
+      signal,
+      timeoutMs,
+      correlationId,
+      leaseLeftMs,
+      endpoint: "",
+      onEndpoint,
+      sentAt,
+      onSend,
+    };
     return call;
   }
 

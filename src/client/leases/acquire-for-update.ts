@@ -6,6 +6,7 @@ import { unasked } from "../../ports/clock.ts";
 import { callOptions, isTransient, limitedSignal } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { leftUntilAbort, withoutRestartWait } from "../calls/holder-calls.ts";
 import { Snapshot } from "../calls/once-body.ts";
 import { asUnknown } from "../calls/outcome.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
@@ -123,6 +124,7 @@ function runHandler<T>(
   handler: () => Promise<T>,
 ): Promise<T> {
   const { lease } = session;
+  lease.workLeftMs = () => leftUntilAbort(signal);
   let lost: { readonly error: unknown } | undefined;
   session.startKeepAlive((error) => {
     lost = { error };
@@ -139,7 +141,7 @@ function runHandler<T>(
       if (!lease.over) await commit(session, signal);
     },
     async rollBack(thrown) {
-      await rollBack(session);
+      await rollBack(session, thrown);
       if (signal?.aborted === true) return signal.reason;
       // If the handler only reacted to its aborted signal, report the lost lease instead.
       if (lost !== undefined && isCausedBy(thrown, lost.error)) return markedForRerun(lost.error);
@@ -154,10 +156,10 @@ function markedForRerun(error: unknown): unknown {
 }
 
 /** Discards staged changes. False if that failed: the lease will expire anyway. */
-async function rollBack(session: Session): Promise<boolean> {
+async function rollBack(session: Session, error: unknown): Promise<boolean> {
   const { releaseTimeoutMs: timeoutMs } = session.lease.options;
   try {
-    await session.endLease({ rollback: true, timeoutMs });
+    await session.rollBackAfter(error, timeoutMs);
     return true;
   } catch {
     session.lease.abandon();
@@ -174,7 +176,7 @@ async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Pr
   const settled = new AbortController();
   acquiring.finally(() => settled.abort()).catch(() => {});
   const request = { ...lease.address(), rollback: true };
-  const call = lease.transportOptions({ timeoutMs, signal: settled.signal });
+  const call = lease.transportOptions({ ...withoutRestartWait, timeoutMs, signal: settled.signal });
   await retry(() => lease.lockd.release(request, call), {
     clock: unasked(clock),
     signal: settled.signal,
@@ -197,6 +199,8 @@ async function commit(session: Session, signal: AbortSignal | undefined): Promis
     const isWorthwhile = isPassive(error) || (isUnknown(error) && isTransient(error));
     const isOver = isExhausted(failures, failureRetries) || signal?.aborted === true;
     if (!isWorthwhile || isOver) return giveUp(error);
+    // The first attempt has waited for a restart.
+    lease.workLeftMs = () => 0;
     const hintMs = isPassive(error) ? hintMsOf(error) : undefined;
     return retryAfter(backoffPauseMs(backoff, failures, random, hintMs));
   };
@@ -206,7 +210,7 @@ async function commit(session: Session, signal: AbortSignal | undefined): Promis
     await retry(attempt, { clock: unasked(clock), policy });
   } catch (error) {
     const isInDoubt = isUnknown(error);
-    const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
+    const hasEnded = error instanceof LeaseLostError || (await rollBack(session, error));
     const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
     const committed = isInDoubt && (await wasCommitted(lease, limit).catch(() => undefined));
     lease.end();
@@ -288,7 +292,7 @@ class LeaseAttempts {
     try {
       return { lease, state: await new StateCalls(lease).get(limit.left) };
     } catch (error) {
-      const call = lease.transportOptions({ timeoutMs: closeTimeoutMs });
+      const call = lease.transportOptions({ ...withoutRestartWait, timeoutMs: closeTimeoutMs });
       await releaseLease(lease, call, { rollback: true }).catch(() => lease.abandon());
       throw error;
     }

@@ -4,6 +4,7 @@ import { unasked } from "../../ports/clock.ts";
 import { isTransient, transportOptions, type WaitMs } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter, retryAtOnce } from "../retry/retry.ts";
@@ -71,7 +72,8 @@ async function confirm(
       if (!needsRenewal(grant, input)) return grant;
     }
     const { lease } = grant;
-    const renew = () => lease.renew(lease.transportOptions(transportOptions(client, limit.left)));
+    const call = () => ({ ...transportOptions(client, limit.left), ...withoutRestartWait });
+    const renew = () => lease.renew(lease.transportOptions(call()));
     await afterRenewal({ clock, what: lease.what, renew, hold: () => lease.knownHold }, () => {});
     if (client.shared.isOver) throw closedError();
     return grant;

@@ -15,7 +15,15 @@ import { untilAborted } from "../../platform/pause.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import type { ResolvedSessionOptions } from "../calls/client-options.ts";
-import { clockDriftFraction, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
+import { leaseLeftIn, leftUntilAbort, unknownTimeLeft } from "../calls/holder-calls.ts";
+import { isUnreachable } from "../retry/failures.ts";
+import {
+  clockDriftFraction,
+  type Hold,
+  heldSince,
+  type LeaseKeeper,
+  leftMsOf,
+} from "./lease-keeper.ts";
 
 /** Milliseconds by which a lease may look shorter than it is, as servers may round its end. */
 export const roundingMs = 2_000;
@@ -117,6 +125,8 @@ export class HeldLease {
   abort = new AbortController();
   /** Set when the lease is renewed automatically. */
   keeper: LeaseKeeper | undefined;
+  /** The time that is left to the call, transaction or message to which the lease belongs. */
+  workLeftMs = unknownTimeLeft;
   readonly #atEnd: ((leaseOver: boolean) => void)[] = [];
   /** Errors thrown by calls under this lease, as opposed to a handler's own errors. */
   #thrown: WeakSet<object> | undefined;
@@ -142,8 +152,15 @@ export class HeldLease {
   /** A call's options as the transport takes them. */
   transportOptions(call?: Call<object>): TransportCall {
     const { signal, timeoutMs, correlationId = this.info.correlationId } = callOptions(call);
-    return { signal, timeoutMs, correlationId, preferEndpoint: this.info.endpoint };
+    const leaseLeftMs = leaseLeftIn(call) ?? this.leftMs;
+    return { signal, timeoutMs, correlationId, preferEndpoint: this.info.endpoint, leaseLeftMs };
   }
+
+  /** How long its calls may still wait for a server. */
+  readonly leftMs = (): number => {
+    const heldMs = this.hold === undefined ? Infinity : leftMsOf(this.hold, this.options.clock);
+    return Math.min(heldMs, leftUntilAbort(this.abort.signal), this.workLeftMs());
+  };
 
   /** Sends one renewal and records the new expiry. Without a TTL, `hold` stays as it is. */
   async renew(call: TransportCall, ttlSeconds = this.info.ttlSeconds): Promise<void> {
@@ -333,6 +350,11 @@ export class HeldLease {
   abandon(): void {
     this.abandoned = true;
     this.end();
+  }
+
+  /** True for the error of a call under this lease that has reached no server. */
+  foundNoServer(error: unknown): boolean {
+    return this.raisedHere(error) && isUnreachable(error) && !isOutcomeUnknown(error);
   }
 
   raisedHere(error: unknown): boolean {

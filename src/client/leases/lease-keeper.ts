@@ -68,6 +68,11 @@ export function heldSince(sentAt: number, ttlMs: number, endsAt = Number.POSITIV
   return { sentAt, ttlMs, sureUntil };
 }
 
+/** The time until the lease ends, unless it is renewed. */
+export function leftMsOf({ sentAt, ttlMs }: Hold, clock: ClientClock): number {
+  return sentAt + ttlMs - clock.monotonicMs();
+}
+
 const lostCodes = new Set([
   "lease_required",
   "lease_expired",

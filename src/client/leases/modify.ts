@@ -109,7 +109,7 @@ export class Modification {
   readonly #name: string;
   readonly #change: Change;
   readonly #waitMs: ModifyOptions["waitMs"];
-  readonly #limit: CallLimit;
+  #limit: CallLimit;
   #open: OpenRequest | undefined;
   #committed: string | undefined;
 
@@ -220,7 +220,12 @@ export class Modification {
   }
 
   async #underLease(session: Session): Promise<void> {
-    const { version, stateEtag } = session;
+    const { version, stateEtag, lease } = session;
+    lease.workLeftMs = () => this.#limit.left.timeoutMs ?? Infinity;
+    this.#limit = new CallLimit(lease.options.clock, {
+      ...this.#limit.left,
+      leaseLeftMs: lease.leftMs,
+    });
     if (this.#open !== undefined && !isBasedOn(this.#open.request, session)) {
       if ((await this.#send(this.#open.request)) === "replaced") return;
       if (this.#open !== undefined) throw unknownOutcome(this.#open);
@@ -233,7 +238,7 @@ export class Modification {
       request = await this.#requestFrom({ version, etag: stateEtag || undefined, text });
     }
     const { leaseId } = session;
-    if ((await this.#send({ ...request, leaseId })) === "replaced") return session.lease.end();
+    if ((await this.#send({ ...request, leaseId })) === "replaced") return lease.end();
     // Unlike `saveAndRelease`, these two find out about a lost response also on a busy key.
     const saved = await session.update(request.state, this.#limit.left);
     await this.#commit((call) => session.release(call));

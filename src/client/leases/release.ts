@@ -8,6 +8,7 @@ import {
 } from "../../api/errors.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { isTransient } from "../calls/call-options.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
@@ -34,7 +35,7 @@ export function releaseLease(
   { rollback = false, triedBefore = false } = {},
 ): Promise<void> {
   const { clock } = lease.options;
-  const limit = new CallLimit(clock, call);
+  let limit = new CallLimit(clock, call);
   const isRepeated = (attempt: number): boolean => triedBefore || attempt > 1;
   // Releasing is idempotent, and a retry spares others the wait for the lease to expire.
   const policy: RetryPolicy = (cause, failures) => {
@@ -44,6 +45,8 @@ export function releaseLease(
     const isLost = error instanceof LockdTransportError && error.outcomeUnknown && !error.fatal;
     const pauseMs = lostReleasePauseMs * 2 ** (failures - 1);
     const isOver = failures > lostReleaseRetries || !limit.outlasts(pauseMs);
+    // The first attempt has waited for a restart.
+    limit = new CallLimit(clock, { ...limit.left, ...withoutRestartWait });
     return isLost && !isOver ? retryAfter(pauseMs) : giveUp(error);
   };
   return retry(

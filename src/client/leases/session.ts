@@ -5,6 +5,7 @@ import { callOptions, protocolSeconds } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import type { OpenSession } from "../calls/client-base.ts";
 import { isFirstWarning, warnProgram } from "../calls/client-options.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { asUnknown, isUnsent, withSending } from "../calls/outcome.ts";
 import { call, type Signatures } from "../calls/signatures.ts";
 import { attachmentStore } from "./attachments.ts";
@@ -150,7 +151,8 @@ export class Session extends StateCalls implements LeaseSession {
       hold: lease.knownHold,
       what: lease.what,
       renew: async (limitMs) => {
-        await this.#renew({ timeoutMs: Math.min(limitMs, keepAliveTimeoutMs) }, true);
+        const timeoutMs = Math.min(limitMs, keepAliveTimeoutMs);
+        await this.#renew({ ...withoutRestartWait, timeoutMs }, true);
         return lease.knownHold;
       },
       lost: (error) => {
@@ -183,7 +185,7 @@ export class Session extends StateCalls implements LeaseSession {
     const { lease } = this;
     const { clock, keepAliveTimeoutMs: timeoutMs } = lease.options;
     // The grant may just have been read late. A renewal rules that out, or finds the lease gone.
-    await this.keepAlive({ timeoutMs }).catch((error: unknown) => {
+    await this.keepAlive({ ...withoutRestartWait, timeoutMs }).catch((error: unknown) => {
       lease.keeper?.renewNow();
       throw error;
     });
@@ -224,6 +226,12 @@ export class Session extends StateCalls implements LeaseSession {
       this.#releasing = undefined;
     });
     return this.#releasing;
+  }
+
+  /** Discards the changes of failed work, without waiting a second time for an absent server. */
+  rollBackAfter(error: unknown, timeoutMs?: number): Promise<void> {
+    const isAway = this.lease.foundNoServer(error);
+    return this.endLease({ rollback: true, timeoutMs, ...(isAway && withoutRestartWait) });
   }
 
   async close(): Promise<void> {

@@ -256,13 +256,17 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
     },
     async rollBack(error) {
       // If the rollback fails the lease expires anyway; the error of the work matters more.
-      await session.endLease({ rollback: true }).catch(() => {});
+      await session.rollBackAfter(error).catch(() => {});
       return lease.mayHaveCommitted ? asUnknown(error) : error;
     },
   });
   // The work has reached its first `await`. A later read must also find out if the lease is lost.
   lease.grantedState = undefined;
-  return running;
+  if (signal === undefined) return running;
+  return running.catch((error: unknown) => {
+    // The abort has ended the wait for a restart.
+    throw signal.aborted && lease.foundNoServer(error) ? signal.reason : error;
+  });
 }
 
 /** How the lease of a piece of work ends. */

@@ -3,6 +3,7 @@ import { failure } from "../../api/errors.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { afterRenewal } from "../leases/late-grants.ts";
 import { clockDriftFraction, roundedMs } from "../leases/lease-keeper.ts";
 import type { Message } from "./message.ts";
@@ -53,7 +54,8 @@ export async function afterExtension<T>(
   start: () => T,
 ): Promise<Awaited<T>> {
   const { clock, keepAliveTimeoutMs: timeoutMs } = client.options;
-  const renew = () => message.extendNow({ byMs: message.visibilityMs, timeoutMs, signal });
+  const renew = () =>
+    message.extendNow({ ...withoutRestartWait, byMs: message.visibilityMs, timeoutMs, signal });
   const what = `the lease of message ${message.messageId}`;
   try {
     return await afterRenewal({ clock, what, renew, hold: () => message.hold }, start);

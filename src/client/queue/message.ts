@@ -8,11 +8,10 @@ import type {
 } from "../../api/queues.ts";
 import type { ExpectedParticipant } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import { unasked } from "../../ports/clock.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
-import { isRetryable } from "../calls/error-tests.ts";
+import { leaseLeftIn, withoutRestartWait } from "../calls/holder-calls.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
 import {
   asUnknown,
@@ -21,11 +20,9 @@ import {
   unknownIfAborted,
 } from "../calls/outcome.ts";
 import { isOutcomeUnknown, SerialQueue } from "../leases/held-lease.ts";
-import { type Hold, heldSince } from "../leases/lease-keeper.ts";
-import { updatePauseMs } from "../retry/backoff.ts";
+import { type Hold, heldSince, leftMsOf } from "../leases/lease-keeper.ts";
 import { CallLimit } from "../retry/call-limit.ts";
-import { isProxyResponse } from "../retry/failures.ts";
-import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
+import { ackWithRetries } from "./ack-retries.ts";
 import { nackAsFailed } from "./failure-sender.ts";
 import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
 import { JobResult } from "./job-result.ts";
@@ -143,8 +140,15 @@ export class Message implements QueueMessage {
     this.payload = new ReadOnceBody(delivery.payload, delivery.payloadBytes);
     if (delivery.txnId !== "") this.txnId = delivery.txnId;
     if (delivery.correlationId !== "") this.correlationId = delivery.correlationId;
-    if (state !== undefined) this.state = state;
+    if (state !== undefined) {
+      this.state = state;
+      state.lease.workLeftMs = () => this.leftMs();
+    }
     this.result = delivery.keepsResult && new JobResult(this, host.options);
+  }
+
+  leftMs(): number {
+    return leftMsOf(this.hold, this.#host.options.clock);
   }
 
   get notVisibleUntil(): Date {
@@ -226,22 +230,9 @@ export class Message implements QueueMessage {
     return isHeld && this.#unconfirmed.every((how) => how === "ack");
   }
 
-  /**
-   * As `ack`, but retried while the lease surely lasts, since a redelivery would repeat finished
-   * work. @throws the error of the last attempt
-   */
-  async ackSurely(withinMs = Number.POSITIVE_INFINITY, over?: AbortSignal): Promise<void> {
-    const { clock, closeTimeoutMs } = this.#host.options;
-    const until = Math.min(this.hold.sureUntil, clock.monotonicMs() + withinMs);
-    const policy = (error: unknown, failures: number): RetryDecision => {
-      const pauseMs = updatePauseMs(failures);
-      const isLate = clock.monotonicMs() + pauseMs >= until || over?.aborted === true;
-      const mayPass = isRetryable(error) || isProxyResponse(error);
-      const isFinal = isLate || meansMessageLost(error) || !mayPass;
-      return isFinal ? giveUp(error) : retryAfter(pauseMs);
-    };
-    const timeoutMs = Math.min(closeTimeoutMs, withinMs);
-    await retry(() => this.ack({ timeoutMs }), { clock: unasked(clock), policy });
+  /** As `ack`, but retried while the lease surely lasts. */
+  ackSurely(withinMs = Number.POSITIVE_INFINITY, over?: AbortSignal): Promise<void> {
+    return ackWithRetries(this, this.#host.options, withinMs, over);
   }
 
   nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void> {
@@ -263,7 +254,8 @@ export class Message implements QueueMessage {
 
   /** Returns it at once and without a failure. */
   putBack(o?: Call<object>): Promise<void> {
-    return this.#requeue("defer", o, 0, { intent: this.isSeen ? "defer" : "unseen" });
+    const call = { ...callOptions(o), ...withoutRestartWait };
+    return this.#requeue("defer", call, 0, { intent: this.isSeen ? "defer" : "unseen" });
   }
 
   #requeue(
@@ -401,7 +393,8 @@ export class Message implements QueueMessage {
   #transportOptions(o: Call<object> | undefined): TransportCall {
     const { correlationId = this.correlationId } = callOptions(o);
     const { endpoint: preferEndpoint } = this.#info;
-    return { ...transportOptions(this.#host, o), correlationId, preferEndpoint };
+    const leaseLeftMs = leaseLeftIn(o) ?? (() => this.leftMs());
+    return { ...transportOptions(this.#host, o), correlationId, preferEndpoint, leaseLeftMs };
   }
 
   #assertUnsettled(what: string): void {

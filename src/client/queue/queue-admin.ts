@@ -1,11 +1,12 @@
 import { pagesOf } from "../../api/call.ts";
 import { plainJson } from "../../api/json-text.ts";
 import type { CancelRequest, ConfigureRequest, DamagedLetter } from "../../api/queues.ts";
-import { closedError } from "../../api/transport-call.ts";
+import { closedError, type TransportCall } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { anySignal, callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
 import type { Call, InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
+import { unknownTimeLeft } from "../calls/holder-calls.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { withoutEmpty } from "../calls/results.ts";
@@ -23,6 +24,9 @@ import type { MessageIds } from "./queue-types.ts";
 /** Whole queues, dead letters, and deliveries known only by their ids. */
 export function queueAdmin(client: ClientBase): QueueAdmin {
   const queues = () => client.lockd.queues;
+  const asHolder = (o: Call<object> | undefined): TransportCall => {
+    return { ...transportOptions(client, o), leaseLeftMs: unknownTimeLeft };
+  };
   return {
     async *list(o) {
       const { namespace } = callOptions(o);
@@ -62,7 +66,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const job = messageOf(client, ids);
       const jobResult = new JobResult(job, client.options).set(result);
       const request = { ...job, stateEtag, ...jobResult.given };
-      const call = transportOptions(client, o);
+      const call = asHolder(o);
       const acked = await unknownIfAborted(call, (noted) => queues().ack(request, noted));
       jobResult.confirm(acked.resultDropped);
     },
@@ -72,7 +76,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const send = failureSender({ error }, client.options.errorDetails);
       const delaySeconds = secondsOf("delayMs", delayMs);
       const request = { ...messageOf(client, ids), delaySeconds, exact: true, intent };
-      const call = transportOptions(client, o);
+      const call = asHolder(o);
       const { metaEtag } = await send((lastError) =>
         queues().nack({ ...request, lastError }, call),
       );
@@ -83,7 +87,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const extendBySeconds = secondsOf("byMs", callOptions(o).byMs);
       const progress = checkedProgress(client, ids, callOptions(o).progress);
       const request = { ...messageOf(client, ids), extendBySeconds, exact: true, progress };
-      const result = await queues().extend(request, transportOptions(client, o));
+      const result = await queues().extend(request, asHolder(o));
       if (result.droppedProgress) warnOfDroppedProgress(client, ids, result.droppedProgress);
       return { ...visibilityOf(result), metaEtag: result.metaEtag };
     },

@@ -61,8 +61,9 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
   readonly queues = queueAdmin(this);
 
   readonly enqueue: QueueClient["enqueue"] = async (queue, payload, o) => {
-    const call = transportOptions(this, o);
-    const message = outgoingMessage(queue, payload, callOptions(o), {
+    const options = callOptions(o);
+    const call = this.callIn(options.txnId, o);
+    const message = outgoingMessage(queue, payload, options, {
       namespace: this.namespace,
       call,
       client: this,
@@ -86,9 +87,9 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
 
   readonly enqueueMany: QueueClient["enqueueMany"] = async (queue, given, o) => {
     const { enqueues, batchedEnqueues, openEnqueues } = this.shared;
-    const { correlationId = enqueues.newCorrelationId(), ...limits } = transportOptions(this, o);
-    const call = { ...limits, correlationId };
     const common = callOptions(o);
+    const { correlationId = enqueues.newCorrelationId(), ...limits } = this.callIn(common.txnId, o);
+    const call = { ...limits, correlationId };
     if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
     if (common.unique) throw invalidOption("enqueueMany: give each message its own unique key");
     const defaults = { namespace: this.namespace, call, client: this };

@@ -13,6 +13,8 @@ export interface RetrySettings {
   readonly shuffle: boolean;
   /** Negative: unlimited. */
   readonly failureRetries: number;
+  /** Retries while a holder waits for a restart: `failureRetries` if that is set, else -1. */
+  readonly restartRetries: number;
   readonly backoff: AcquireBackoff;
   /** True if another server may take the place of one that leaves. */
   readonly hasSuccessor: boolean;
@@ -65,6 +67,8 @@ export interface CurrentState {
   readonly isClosing: boolean;
   /** The longest poll that the proxy is known to allow; Infinity if none has been cut. */
   readonly pollSecondsMax: number;
+  /** As in `TransportCall`. */
+  readonly leaseLeftMs?: (() => number) | undefined;
   readonly random: ClientRandom;
   readonly health: {
     statusOf(endpoint: string): EndpointStatus;
@@ -114,6 +118,8 @@ export interface CallHistory {
 
   // Retries after all endpoints have failed.
   retries: number;
+  /** The end of a holder's wait for a restart. */
+  restartEndsMs: number | undefined;
 
   // The wait for a leader.
   electionEndsMs: number | undefined;
@@ -151,7 +157,7 @@ const failover = {
   failoverStartedMs: undefined,
   isLostInFailover: false,
 };
-const retries = { ...failover, retries: 0 };
+const retries = { ...failover, retries: 0, restartEndsMs: undefined };
 const poll = { ...retries, electionEndsMs: undefined, poll: undefined, isLostInPoll: false };
 const acquire = {
   ...poll,

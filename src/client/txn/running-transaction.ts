@@ -13,6 +13,7 @@ import { defaultOwner, positiveMs, transportOptions, ttlMsDefault } from "../cal
 import type { CallOptions } from "../calls/call-types.ts";
 import { type ClientShared, checkClient } from "../calls/client-base.ts";
 import { isRetryable } from "../calls/error-tests.ts";
+import { shortestLeftMs } from "../calls/holder-calls.ts";
 import { asUnknown } from "../calls/outcome.ts";
 import { WorkSignal } from "../calls/work-signal.ts";
 import { type HeldLease, isOwnConflict } from "../leases/held-lease.ts";
@@ -28,9 +29,10 @@ import {
   mintTxnId,
 } from "./own-txn.ts";
 import { transactionOverError } from "./transaction-messages.ts";
-import { type TransactionContext, TransactionPart, WaitBudget } from "./transaction-part.ts";
+import { type TransactionContext, TransactionPart } from "./transaction-part.ts";
 import type { DistributedRun, StoreTransaction } from "./txn-ports.ts";
 import type { TransactionCalls, TransactionOptions } from "./txn-types.ts";
+import { WaitBudget } from "./wait-budget.ts";
 
 /** Codes, besides the retryable ones, after which a new run may succeed. */
 const rerunCodes: ReadonlySet<string> = new Set([
@@ -53,7 +55,7 @@ interface TxnShared extends QueueShared {
 
 /** The options of one run of a transaction, with defaults filled in. */
 export interface RunOptions
-  extends Omit<TransactionContext, "distributed" | "isOver" | "unfinished"> {
+  extends Omit<TransactionContext, "distributed" | "isOver" | "unfinished" | "leaseLeftMs"> {
   readonly attempt: number;
   readonly islands: boolean;
 }
@@ -93,6 +95,7 @@ export class RunningTransaction implements TransactionCalls {
   readonly #home: TransactionPart;
   readonly #byClient = new Map<ClientShared, TransactionPart>();
   #over = false;
+  #isRollingBack = false;
 
   /** Without `distributed`, the transaction is local. */
   constructor(client: QueueCalls, context: RunOptions, distributed?: DistributedRun) {
@@ -104,6 +107,7 @@ export class RunningTransaction implements TransactionCalls {
       distributed,
       isOver: () => this.#over,
       unfinished: new Set(),
+      leaseLeftMs: () => this.#leaseLeftMs(),
     };
     this.#home = this.#partOf(client);
   }
@@ -212,6 +216,7 @@ export class RunningTransaction implements TransactionCalls {
    */
   async rollBack(): Promise<TxnState | undefined> {
     this.#over = true;
+    this.#isRollingBack = true;
     const { releaseTimeoutMs: msMax, logger } = this.#home.client.options;
     try {
       if (this.#parts.some(({ isDirty, hasUnconfirmedKeys }) => isDirty || hasUnconfirmedKeys)) {
@@ -260,6 +265,14 @@ export class RunningTransaction implements TransactionCalls {
 
   get #parts(): readonly TransactionPart[] {
     return [...this.#byClient.values()];
+  }
+
+  #leaseLeftMs(): number {
+    if (this.#isRollingBack) return 0;
+    const held = this.#parts.flatMap(({ leases, messages }) => [...leases, ...messages.deliveries]);
+    // Staged messages have no lease. The signal aborts when their transaction may have expired.
+    const hasEnqueued = this.#parts.some(({ messages }) => messages.hasEnqueued);
+    return held.length === 0 && hasEnqueued ? Infinity : shortestLeftMs(held);
   }
 
   #onNamed(name: string): TransactionCalls {

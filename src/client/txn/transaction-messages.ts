@@ -44,6 +44,8 @@ export interface RunContext {
   /** True for a handler's transaction: an ack would commit only what it has done so far. */
   readonly refusesAcks?: boolean;
   readonly unfinished: Set<Unfinished>;
+  /** For the calls that join the transaction; 0 while it holds nothing. */
+  readonly leaseLeftMs: () => number;
 }
 
 interface MessagesContext extends RunContext {
@@ -111,6 +113,10 @@ export class TransactionMessages {
   /** The messages that are surely staged or delivered. */
   get expected(): readonly ExpectedParticipant[] {
     return [...this.#staged, ...this.#held.map(participantOf)];
+  }
+
+  get deliveries(): readonly Message[] {
+    return this.#held;
   }
 
   /** True if the body has sent an ack of its own, which commits the transaction. */
@@ -183,10 +189,10 @@ export class TransactionMessages {
   }
 
   #joining(o: Call<TransactionEnqueue>) {
-    const { txnId, admit } = this.#context;
+    const { txnId, admit, leaseLeftMs } = this.#context;
     const provided = callOptions(o);
     const signal = anySignal(provided.signal, this.#context.signal);
-    return { ...provided, txnId, txnLocal: admit === undefined, signal };
+    return { ...provided, txnId, txnLocal: admit === undefined, signal, leaseLeftMs };
   }
 
   async #stage<Sent extends readonly EnqueuedInTransaction[]>(
@@ -273,7 +279,7 @@ export class TransactionMessages {
    */
   async ensureRecorded(): Promise<void> {
     if (!this.hasEnqueued || this.#staged.length > 0) return;
-    await this.#postpone(ttlMsDefault, Number.POSITIVE_INFINITY);
+    await this.#postpone(ttlMsDefault, Number.POSITIVE_INFINITY, this.#context.leaseLeftMs);
   }
 
   /** Stops all extensions, however the transaction ended. */
@@ -301,13 +307,13 @@ export class TransactionMessages {
     provided: Call<TransactionDequeue> | undefined,
     dequeue: (options: TxnDequeueOptions) => Promise<M | null>,
   ): Promise<M | null> {
-    const { txnId, owner, signal: over, admit, isOver } = this.#context;
+    const { txnId, owner, signal: over, admit, isOver, leaseLeftMs } = this.#context;
     const o = callOptions(provided);
     const signal = anySignal(o.signal, over);
-    if (admit) await this.#admit("dequeue", { ...o, signal });
+    const joining = { txnId, txnLocal: admit === undefined, signal, leaseLeftMs };
+    if (admit) await this.#admit("dequeue", { ...o, ...joining });
     // The commit would ack a message that arrives after its checks, although the body never saw it.
     if (isOver()) throw transactionOverError(txnId, "dequeue");
-    const joining = { txnId, txnLocal: admit === undefined, signal };
     const taking = { queue, cause: undefined };
     this.#dequeues.add(taking);
     let message: M | null;
@@ -390,14 +396,13 @@ export class TransactionMessages {
   }
 
   /** Moves the deadline of the transaction. @throws txn_conflict when it is decided already */
-  async #postpone(openMs: number, limitMs: number): Promise<Hold> {
+  async #postpone(openMs: number, limitMs: number, leaseLeftMs?: () => number): Promise<Hold> {
     const { lockd, options } = this.#client;
     const { txnId, ttlMs, admit } = this.#context;
     const sentAt = options.clock.monotonicMs();
     const expiresAtUnix = Math.ceil((options.clock.wallMs() + ttlMs) / 1_000);
-    const call = transportOptions(this.#client, {
-      timeoutMs: Math.min(limitMs, options.keepAliveTimeoutMs),
-    });
+    const timeoutMs = Math.min(limitMs, options.keepAliveTimeoutMs);
+    const call = { ...transportOptions(this.#client, { timeoutMs }), leaseLeftMs };
     const where = { txnLocal: admit === undefined, clusterId: this.#context.clusterId() };
     const request = { txnId, state: "pending", expiresAtUnix, ...where };
     const { state } = await lockd.transactions.decide(request, call).catch((error: unknown) => {

@@ -1,4 +1,4 @@
-/** A transaction's keys and messages on one store, and the time that its acquires may wait. */
+/** A transaction's keys and messages on one store. */
 
 import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
@@ -12,12 +12,12 @@ import {
 } from "../../api/names.ts";
 import type { ExpectedParticipant } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import type { ClientClock } from "../../platform/client-ports.ts";
 import { checkOptions } from "../arguments/argument-checks.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { withoutNulls } from "../arguments/copies.ts";
-import { anySignal, callOptions, transportOptions, type WaitMs } from "../calls/call-options.ts";
+import { anySignal, callOptions, transportOptions } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
+import { leftUntilAbort } from "../calls/holder-calls.ts";
 import type { Signatures } from "../calls/signatures.ts";
 import { isKeyOf } from "../leases/acquire.ts";
 import { acquireLease } from "../leases/confirmed-acquire.ts";
@@ -35,6 +35,7 @@ import {
 } from "./transaction-messages.ts";
 import type { DistributedRun } from "./txn-ports.ts";
 import type { TransactionAcquire, TransactionCalls, TransactionKey } from "./txn-types.ts";
+import type { WaitBudget } from "./wait-budget.ts";
 
 const anyOptions = ["options?", "object"] as const;
 
@@ -85,8 +86,7 @@ export class TransactionPart implements TransactionCalls {
 
   /** A key whose lease ended while the body kept this process too busy to renew it. */
   get blockedLease(): HeldLease | undefined {
-    return [...this.#granted.values()].find(({ lease }) => lease.keeper?.wasBlocked === true)
-      ?.lease;
+    return this.leases.find(({ keeper }) => keeper?.wasBlocked === true);
   }
 
   readonly acquire: TransactionCalls["acquire"] = async (key, o) =>
@@ -125,7 +125,7 @@ export class TransactionPart implements TransactionCalls {
 
   /** True if something may be staged or delivered, so that the transaction needs a decision. */
   get isDirty(): boolean {
-    return this.messages.any || [...this.#granted.values()].some(({ lease }) => lease.dirty);
+    return this.messages.any || this.leases.some(({ dirty }) => dirty);
   }
 
   /** True if a key may be held that only a decision can release. */
@@ -135,16 +135,20 @@ export class TransactionPart implements TransactionCalls {
 
   /** The keys that it surely holds, and the messages that it has taken. */
   get held(): readonly KeyAddress[] {
-    const keys = [...this.#granted.values()].map(({ lease }) => lease.address());
+    const keys = this.leases.map((lease) => lease.address());
     return [...keys, ...this.messages.participants()].map(({ namespace, key }) => ({
       namespace,
       key,
     }));
   }
 
+  get leases(): readonly HeldLease[] {
+    return [...this.#granted.values()].map(({ lease }) => lease);
+  }
+
   /** The changes and messages that the store has confirmed. */
   get expected(): readonly ExpectedParticipant[] {
-    const keys = [...this.#granted.values()].map(({ lease }) => expectedOf(lease));
+    const keys = this.leases.map(expectedOf);
     return [...keys.filter(({ changes }) => changes !== 0), ...this.messages.expected];
   }
 
@@ -153,7 +157,7 @@ export class TransactionPart implements TransactionCalls {
     return {
       transactions: this.client.lockd.transactions,
       member: this.member,
-      leases: [...this.#granted.values()].map(({ lease }) => lease),
+      leases: this.leases,
       others: [
         ...[...this.#unconfirmed.values()].flatMap(participantsOf),
         ...this.messages.participants(),
@@ -253,7 +257,7 @@ export class TransactionPart implements TransactionCalls {
     { signal, ...call }: CallOptions,
   ): Promise<TransactionSession> {
     this.#assertOpen("acquire");
-    const { owner, ttlMs, txnId, correlationId, budget, distributed } = this.#context;
+    const { owner, ttlMs, txnId, correlationId, budget, distributed, leaseLeftMs } = this.#context;
     const { owner: by = owner, ttlMs: heldMs = ttlMs } = request;
     const requested = {
       ...request,
@@ -262,7 +266,12 @@ export class TransactionPart implements TransactionCalls {
       txnId,
       txnLocal: distributed === undefined,
     };
-    const options = { correlationId, ...call, signal: anySignal(signal, this.#context.signal) };
+    const options = {
+      correlationId,
+      leaseLeftMs,
+      ...call,
+      signal: anySignal(signal, this.#context.signal),
+    };
     if (distributed !== undefined) {
       await this.#admit(transportOptions(this.client, options));
       this.#assertOpen("acquire");
@@ -270,6 +279,7 @@ export class TransactionPart implements TransactionCalls {
     const { lease } = await budget.spend(request.waitMs, (waitMs) =>
       acquireLease(this.client, { ...requested, waitMs }, options),
     );
+    lease.workLeftMs = () => leftUntilAbort(this.#context.signal);
     const session = this.client.adopt(new TransactionSession(lease));
     this.#granted.set(name, session);
     if (this.#context.isOver()) {
@@ -353,42 +363,4 @@ class TransactionSession extends Session {
 function notAllowedError(what: string): LockdConfigError {
   const message = `a key of a transaction is not ${what} by itself: return from its body, or throw`;
   return new LockdConfigError("invalid_option", message);
-}
-
-/** The time that the acquires of one transaction may wait, all together. */
-export class WaitBudget {
-  readonly #clock: ClientClock;
-  #leftMs: number;
-  /** Acquires under way, and since when at least one is. */
-  #waiting = 0;
-  #sinceMs = 0;
-
-  constructor(clock: ClientClock, total: WaitMs) {
-    this.#clock = clock;
-    this.#leftMs = msOf(total);
-  }
-
-  /** Runs an acquire with the remaining budget; concurrent waits are charged only once. */
-  async spend<T>(own: WaitMs, acquire: (waitMs: WaitMs) => Promise<T>): Promise<T> {
-    const mostMs = Math.min(this.#leftNow(), own === undefined ? Infinity : msOf(own));
-    if (this.#waiting === 0) this.#sinceMs = this.#clock.monotonicMs();
-    this.#waiting += 1;
-    try {
-      return await acquire(mostMs === Infinity ? "forever" : mostMs <= 0 ? "none" : mostMs);
-    } finally {
-      const left = this.#leftNow();
-      this.#waiting -= 1;
-      if (this.#waiting === 0) this.#leftMs = left;
-    }
-  }
-
-  #leftNow(): number {
-    if (this.#waiting === 0) return this.#leftMs;
-    return Math.max(0, this.#leftMs - (this.#clock.monotonicMs() - this.#sinceMs));
-  }
-}
-
-function msOf(wait: WaitMs): number {
-  if (wait === "forever" || wait === undefined) return Infinity;
-  return wait === "none" ? 0 : wait;
 }

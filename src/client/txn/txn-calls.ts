@@ -42,7 +42,7 @@ export function txnCalls(client: ClientBase): TxnApi {
   const transactions = () => client.lockd.transactions;
   const decide = (state: string) => async (r: TxnDecision, o?: Call) => {
     const request = { ...requestOf(r), state, txnLocal: r.txnLocal, clusterId: r.clusterId };
-    const call = transportOptions(client, o);
+    const call = client.callIn(request.txnId, o);
     return await unknownIfAborted(call, (noted) => decideById(client.lockd, request, noted));
   };
   const apply = (state: "commit" | "rollback") => async (r: TxnApplied, o?: Call) =>

@@ -2,6 +2,7 @@
 import type { Delivery, Queues } from "../../api/queues.ts";
 import { callOptions } from "../../client/calls/call-options.ts";
 import type { ClientLogger } from "../../client/calls/client-options.ts";
+import { withoutRestartWait } from "../../client/calls/holder-calls.ts";
 import type { Hold } from "../../client/leases/lease-keeper.ts";
 import { Message } from "../../client/queue/message.ts";
 import { extendMsMax, meansMessageLost } from "../../client/queue/message-fields.ts";
@@ -92,7 +93,7 @@ export class FencedMessage implements FencedLease {
 
   async renew(signal: AbortSignal): Promise<Hold> {
     await this.#renewalTtl.send(this.timing, (seconds) =>
-      this.message.extendNow({ byMs: seconds * 1000, signal }),
+      this.message.extendNow({ ...withoutRestartWait, byMs: seconds * 1000, signal }),
     );
     return this.hold;
   }

@@ -71,6 +71,7 @@ const settings: RetrySettings = {
   shuffle: false,
   failureRetries: 5,
   backoff: { baseMs: 1_000, maxMs: 5_000, multiplier: 2, jitterMs: 0, failureRetries: 5 },
+  restartRetries: -1,
   hasSuccessor: false,
   mayBeProxied: true,
   command: undefined,

@@ -87,6 +87,18 @@ const calls: Readonly<Record<string, (context: CallContext) => Promise<unknown>>
     await session.save({});
     await session.release(call);
   },
+  "with-lease": ({ client, args, call }) => {
+    const options = { ttlMs: Number(args.get("ttl") ?? acquiring.ttlMs), signal: call.signal };
+    return client.withLease("k", (held) => held.save({}), options);
+  },
+  "held-read": async ({ client, args, call }) => {
+    const held = await client.acquire("k", { ttlMs: Number(args.get("ttl") ?? acquiring.ttlMs) });
+    await held.get(call);
+  },
+  "held-increment": async ({ client }) =>
+    (await client.acquire(acquiring)).mutate("/n++", { ifVersion: null, ifEtag: null }),
+  "first-enqueue": ({ client }) => client.transaction((tx) => tx.enqueue("q", {})),
+  load: ({ client }) => client.load("k"),
   "for-update": ({ client, call }) => client.acquireForUpdate(acquiring, (s) => s.save({}), call),
   transaction: ({ client }) =>
     client.transaction(async (tx) => (await tx.acquire("k")).save({}), { ttlMs: 600_000 }),
@@ -273,10 +285,11 @@ export class RetryInterpreter {
 }
 
 function describeError(error: Error): string {
-  if (!(error instanceof LockdError)) return error.message;
+  const doubt = Reflect.get(error, "outcomeUnknown") ? ", outcome unknown" : "";
+  if (!(error instanceof LockdError)) return error.message + doubt;
   const summary = error.message.replace(/ \(.*|; .*/, "").replace(/unix:\S*sock/, "the socket");
   const reason = summary.startsWith(error.code) ? "" : ` (${summary.replace(/\b\w{20}\b/, "ID")})`;
-  return `${error.code}${error.outcomeUnknown ? ", outcome unknown" : ""}${reason}`;
+  return `${error.code}${doubt}${reason}`;
 }
 
 /** Replaces equal lines at equal distances by one line that counts them. */

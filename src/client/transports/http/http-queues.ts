@@ -308,10 +308,10 @@ class StreamedCalls {
   }
 
   /** Probes for dedupe support: servers that can list queues also support dedupe keys. */
-  async #supportsDedupe({ signal, deadlineMs }: CallScope): Promise<boolean> {
+  async #supportsDedupe({ call, signal, deadlineMs }: CallScope): Promise<boolean> {
     if (this.#dedupes !== undefined) return this.#dedupes;
     try {
-      const scope = { call: {}, signal, deadlineMs };
+      const scope = { call: { leaseLeftMs: call.leaseLeftMs }, signal, deadlineMs };
       await this.#caller.call(queueCalls.list, { limit: 1 }, undefined, { scope });
       this.#dedupes = true;
     } catch (error) {

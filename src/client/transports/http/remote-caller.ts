@@ -66,7 +66,7 @@ export class RemoteCaller {
     const options = resolveHttpOptions(provided);
     const closing = this.#closing.signal;
     const sender = new EndpointSender(options, closing);
-    const settings = retrySettingsOf(options);
+    const settings = retrySettingsOf(options, provided.failureRetries ?? -1);
     this.options = options;
     setMaxListeners(0, closing, this.#waits.signal);
     const window = new CallWindow(options.clock);
@@ -213,12 +213,13 @@ export class RemoteCaller {
   }
 }
 
-function retrySettingsOf(options: ResolvedHttpOptions): RetrySettings {
+function retrySettingsOf(options: ResolvedHttpOptions, restartRetries: number): RetrySettings {
   const { endpoints, shuffle, failureRetries, backoff, owner, commandRetries } = options;
   return {
     endpoints: endpoints.map(({ url }) => url),
     shuffle,
     failureRetries,
+    restartRetries,
     backoff,
     hasSuccessor: endpoints.length > 1 || owner !== undefined,
     mayBeProxied: !options.isStoreOwner,
