@@ -138,6 +138,16 @@ describe.each([
     parts.engine.beginDrain(0);
   });
 
+  test("an acquire that is at the store when the drain begins does not wait", async () => {
+    const parts = open();
+    await parts.engine.acquire(noWait);
+    const waiter = queueUp(parts, [], "a");
+    parts.engine.beginDrain(0);
+    await expect(Promise.race([waiter, settled()])).rejects.toMatchObject({
+      code: "shutdown_draining",
+    });
+  });
+
   test("draining fails blocked and new acquires, and only those", async () => {
     const parts = open();
     const holder = await parts.engine.acquire(noWait);

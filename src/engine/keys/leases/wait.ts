@@ -43,11 +43,17 @@ function afterHandOver(error: unknown): unknown {
  * @throws the signal's reason, overloaded, shutdown_draining, what an attempt throws
  */
 export async function wait<Won extends { readonly kind: string }>(
-  deps: { readonly clock: Clock; readonly waitQueues: () => WaitQueues },
+  deps: {
+    readonly clock: Clock;
+    readonly waitQueues: () => WaitQueues;
+    readonly refuseWhenDraining: () => void;
+  },
   request: WaitRequest<Won>,
   call: LockdCall,
 ): Promise<Won | Blocked> {
   const { name, slots, owner, keyHash, waitMs } = request;
+  // A drain that began during the first attempt has failed only those who waited by then.
+  deps.refuseWhenDraining();
   const waitQueues = deps.waitQueues();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
