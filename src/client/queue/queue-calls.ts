@@ -1,4 +1,4 @@
-import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
+import { failure, LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { Enqueue } from "../../api/message-batch.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import {
@@ -20,7 +20,7 @@ import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts
 import { ClientBase } from "../calls/client-base.ts";
 import type { Destination } from "../calls/lost-data.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
-import { isLate } from "../leases/late-grants.ts";
+import { isLate, surelyRuns } from "../leases/late-grants.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import {
   giveUp,
@@ -177,7 +177,14 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
         if (!taken.some(({ hold }) => isLate(hold, clock))) return taken;
         const confirming = taken.map((one) => confirmDelivery(this, one, request, o.signal));
         const isHeld = await Promise.all(confirming);
-        if (isHeld.includes(true)) return taken.filter((_message, at) => isHeld[at]);
+        // While one extension was slow, the other leases may have ended. Those messages come again.
+        const held = taken.filter(({ hold }, at) => isHeld[at] && surelyRuns(hold, clock));
+        if (held.length < taken.length && request.txnId !== undefined) {
+          // They still take part in the transaction, which then must not commit.
+          const detail = `messages arrived too late for transaction ${request.txnId}`;
+          throw failure("txn_conflict", detail, { operation: "dequeue", outcomeUnknown: true });
+        }
+        if (held.length > 0) return held;
         if (request.waitSeconds < 0) return [];
         const waitedMs = clock.monotonicMs() - startedMs;
         request = { ...fields, waitSeconds: blockSecondsLeft(fields.waitSeconds, waitedMs, true) };

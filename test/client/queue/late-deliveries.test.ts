@@ -126,6 +126,23 @@ test("dequeue asks again after a delivery that has ended, unless it may not wait
   expect(await client.dequeue("q", { owner: "w", waitMs: "none" })).toBeNull();
 });
 
+test.for([
+  [undefined, 0],
+  ["c5v9d0sl70b3m3q8ndgg", "txn_conflict"],
+] as const)("a batch drops what ends during a slow extension (%s)", async ([txnId, end]) => {
+  const { client, clock, queues } = await lateDequeue(20_000);
+  await client.enqueue("q", "second");
+  const extend = queues.extend.bind(queues);
+  vi.spyOn(queues as Queues, "extend").mockImplementationOnce(async (request, call) => {
+    const result = await extend({ ...request, extendBySeconds: txnId ? 600 : 30 }, call);
+    await new Promise<void>((resolve) => clock.schedule(31_000, resolve));
+    return result;
+  });
+  const taking = client.dequeueBatch("q", { owner: "w", pageSize: 2, waitMs: "none", txnId });
+  const taken = advancing(clock, taking).then(({ length }) => length);
+  expect(await taken.catch(({ code }) => code)).toBe(end);
+});
+
 test("a transaction neither sees nor acks a delivery that has ended", async () => {
   const { client, clock } = await lateDequeue(31_000);
   const seen: unknown[] = [];
