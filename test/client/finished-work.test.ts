@@ -70,6 +70,8 @@ test.for(Object.entries(ways))("%s", async ([, way]) => {
   for (let run = 0; run < runs; run += 1) await fixture.clock.advance(100);
   await settled();
   expect(finished).toHaveLength(runs);
+  // The fixture records the options of each call, which refer to their lease.
+  fixture.lockd.calls.length = 0;
   // One collection sometimes leaves an object that the next one frees. A leak outlasts them all.
   await until(() => {
     collect();

@@ -117,7 +117,8 @@ export function checkOptions(
     if (value === undefined || value === null) continue;
     const kind = Object.hasOwn(options, name) ? options[name] : undefined;
     if (kind === undefined) {
-      checkUnknownOption(method, name, { options, values }, call);
+      // The library adds this option to its own calls, and a search for a misspelling is slow.
+      if (name !== "leaseLeftMs") checkUnknownOption(method, name, { options, values }, call);
     } else if (typeof kind === "string" ? !kindChecks[kind].is(value) : !isObject(value)) {
       throwOrWarn(mismatch(method, name, kind, value), call, isCoercible(kind, value));
     } else if (typeof kind !== "string") {

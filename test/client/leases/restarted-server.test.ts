@@ -4,12 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import type {
-  LeaseSession,
-  LockdClient,
-  StatefulMessage,
-  Transaction,
-} from "../../../src/client/types.ts";
+import type { StatefulMessage } from "../../../src/client/queue/queue-types.ts";
+import type { LeaseSession, LockdClient, Transaction } from "../../../src/client/types.ts";
 import { createClient, updateState } from "../../../src/index.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
 import type { Monotonic } from "../../../src/ports/clock.ts";
@@ -86,7 +82,7 @@ const holders: Record<string, Holder> = {
   extend: ofMessage((message) => message.extend()),
   state: ofMessage((message) => message.state.save(1)),
   "ack-by-id": ofMessage((message, client) => client.queues.ack(message)),
-  "tx-acquire": inTransaction("acquire", (tx) => tx.acquire("second", { waitMs: 0 })),
+  "tx-acquire": inTransaction("acquire", (tx) => tx.acquire({ key: "second", waitMs: 0 })),
   "tx-dequeue": inTransaction("acquire", (tx) => tx.dequeue("tx-dequeue")),
   "tx-enqueue": inTransaction("dequeue", (tx) => tx.enqueue("out", {})),
   "tx-many": inTransaction("enqueue", (tx) =>
