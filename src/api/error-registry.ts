@@ -334,7 +334,7 @@ export const errorRegistry = {
   session_closed: localFailure("the session was released", "acquire again"),
   server_draining: localUnavailable(
     "the server of this session is shutting down",
-    "acquire again through another endpoint",
+    "finish or roll back the work, and release the lease",
   ),
   output_failed: localFailure(
     "standard output could not be written",

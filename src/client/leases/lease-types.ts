@@ -215,7 +215,8 @@ export interface StateAccess {
 }
 
 /**
- * A held lease. Disposing of it releases the lease, and commits unless `rollbackOnDispose` is set.
+ * A held lease. `await using` releases it and **commits, even after an exception**, unless
+ * `rollbackOnDispose` is set.
  */
 export interface LeaseSession extends StateAccess, AsyncDisposable {
   readonly namespace: string;
@@ -232,8 +233,9 @@ export interface LeaseSession extends StateAccess, AsyncDisposable {
   readonly released: boolean;
   /** The protocol's own values, in Unix seconds. */
   readonly raw: { readonly expiresAtUnix: number };
-  /** Aborts when the lease is lost or about to be, its server drains, or the client closes. */
+  /** Aborts when the lease is or may be lost, a drain is announced, or the client closes. */
   readonly signal: AbortSignal;
+  /** `await using` and `close({ releaseSessions: true })` discard the changes. Default: false. */
   rollbackOnDispose: boolean;
   readonly attachments: AttachmentStore;
   /** Renews the lease, by default for its original `ttlMs`. @throws LeaseLostError */
@@ -253,7 +255,7 @@ export interface UpdateContext extends StateAccess {
   readonly session: LeaseSession;
   /** Arrives with the lease: read it with `await state.json()` if `state.exists`. */
   readonly state: StateSnapshot;
-  /** Aborts with the caller's signal, a failed keepalive or a draining server. */
+  /** Aborts with the caller's signal, a failed keepalive or an announced drain. */
   readonly signal: AbortSignal;
   /** Counts from 1. */
   readonly attempt: number;
