@@ -6,6 +6,9 @@ import { type LogFields, type Telemetry, telemetryOf } from "../ports/telemetry.
 export const logLevels = ["trace", "debug", "info", "warn", "error", "fatal", "none"] as const;
 export type LogLevel = (typeof logLevels)[number];
 
+/** Max bytes that wait for the reader of stderr: about 13,000 lines. */
+export const logBufferBytesMax = 4 * 1024 * 1024;
+
 /** Other spellings the configuration accepts. */
 const levelAliases: Readonly<Record<string, LogLevel>> = {
   panic: "fatal",
@@ -30,16 +33,39 @@ export interface TelemetryOptions {
 
 /** Structured logs: one JSON object a line with ts, lvl, msg, app, sys and the fields, in order. */
 export function openTelemetry(options: TelemetryOptions): Telemetry {
-  const write = options.write ?? ((line: string) => process.stderr.write(line));
   const render =
     options.mode === "console" ? consoleLine : options.verboseFields ? verboseLine : jsonLine;
+  const lineOf = (lvl: LogLevel, msg: string, fields: LogFields): string =>
+    `${escapeControls(render({ ts: new Date().toISOString(), lvl, msg }, fields))}\n`;
+  const write =
+    options.write ??
+    stderrWriter((lines) => lineOf("warn", "log.dropped", { sys: "cli.root", lines }));
   return telemetryOf((lvl) => {
     if (logLevels.indexOf(lvl) < logLevels.indexOf(options.level)) return () => {};
-    return (sys, event, fields) => {
-      const line = render({ ts: new Date().toISOString(), lvl, msg: event }, { sys, ...fields });
-      write(`${escapeControls(line)}\n`);
-    };
+    return (sys, event, fields) => write(lineOf(lvl, event, { sys, ...fields }));
   });
+}
+
+/**
+ * Once the buffer is full, drops lines until the reader has emptied it. That leaves one gap, and the
+ * notice stands in its place.
+ */
+function stderrWriter(noticeOf: (dropped: number) => string): (line: string) => void {
+  // A string would become a slice of Node's buffer pool, and retain all of that while it waits.
+  const encoder = new TextEncoder();
+  let dropped = 0;
+  const endGap = (): void => {
+    process.stderr.write(noticeOf(dropped));
+    dropped = 0;
+  };
+  return (line) => {
+    if (dropped === 0 && process.stderr.writableLength < logBufferBytesMax) {
+      process.stderr.write(encoder.encode(line));
+      return;
+    }
+    if (dropped === 0) process.stderr.once("drain", endGap);
+    dropped += 1;
+  };
 }
 
 interface LineHeader {

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { note, writeOut } from "../cli/output/output.ts";
 import { asLines, columns } from "../cli/output/plain-text.ts";
+import { unblockServerOutput } from "../cli/output/shared-pipe.ts";
 import { runServer } from "../cli/serve/serve.ts";
 import { serveOptionsOf } from "../cli/serve/serve-options.ts";
 import { readSettings } from "../cli/serve/settings.ts";
@@ -44,6 +45,7 @@ export async function runDevServer(dev: DevOptions): Promise<number> {
   const flags = { store: "mem://", listen, "log-level": logLevel, "drain-grace": "0s" };
   const settings = readSettings({ flags, env: {}, config });
   const logMode = process.env.LOCKD_LOG_MODE === "json" ? "json" : "console";
+  if (!hasDashboard) unblockServerOutput();
   return await runServer(serveOptionsOf(settings, process.env, { isPlain: true }), {
     version,
     telemetry: openTelemetry({ level: logLevel, mode: logMode }),

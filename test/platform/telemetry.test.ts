@@ -1,8 +1,10 @@
 /** Log lines: the order of fields, short and verbose names, and the ids of a span. */
-import { expect, test } from "vitest";
+import { Writable } from "node:stream";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { tracedTelemetry } from "../../src/features/telemetry/platform/otlp-tracing.ts";
-import { openTelemetry } from "../../src/platform/telemetry.ts";
+import { logBufferBytesMax, openTelemetry } from "../../src/platform/telemetry.ts";
 import type { Tracing } from "../../src/ports/tracing.ts";
+import { until } from "../support/until.ts";
 
 async function written(options: { readonly verboseFields?: boolean; readonly active?: boolean }) {
   const lines: string[] = [];
@@ -51,4 +53,29 @@ test("values are JSON, or plain on the console; undefined ones are omitted", () 
   );
   const plain = 'n=1.5 yes=true text=a "b"\\n\\u001b[31m\\u2028\ud800';
   expect(told({ mode: "console" })).toBe(`T TRACE 100 %s sys=sys.a ${plain}\n`);
+});
+
+test.for([
+  [{ mode: "json" }, /^\{"ts":"\S+","lvl":"warn","msg":"log.dropped",.*"lines":3\}\n$/],
+  [{ mode: "json", verboseFields: true }, /^\{"time":.*"message":"log.dropped",.*"lines":3\}\n$/],
+  [{ mode: "console" }, /^\S+ WARN {2}log.dropped sys=cli.root lines=3\n$/],
+] as const)("each gap in the log is counted in its place: %j", async ([format, notice]) => {
+  const lines: string[] = [];
+  const stderr = new Writable({
+    write(chunk, _, done) {
+      lines.push(String(chunk).slice(0, 200));
+      setImmediate(done);
+    },
+  });
+  const spy = vi.spyOn(process, "stderr", "get").mockReturnValue(stderr as typeof process.stderr);
+  onTestFinished(() => spy.mockRestore());
+  const telemetry = openTelemetry({ level: "error", ...format });
+  const text = "x".repeat(logBufferBytesMax / 2);
+  for (let gap = 0; gap < 2; gap += 1) {
+    for (let n = 0; n < 5; n += 1) telemetry.error("sys", `line.${n}`, { text });
+    await until(() => stderr.writableLength === 0);
+    expect(lines.splice(0)).toEqual(
+      [/line.0/, /line.1/, notice].map((line) => expect.stringMatching(line)),
+    );
+  }
 });

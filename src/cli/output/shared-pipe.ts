@@ -6,6 +6,8 @@
  *
  * So the shared descriptor keeps its mode. On Linux the pipe is reopened as a private, non-blocking
  * descriptor; elsewhere a write that may block runs in the thread pool.
+ *
+ * A server also replaces the streams of a terminal, to which Node.js writes synchronously.
  */
 import { constants, fstatSync, openSync, readlinkSync, write, writeSync } from "node:fs";
 import { type Readable, Writable } from "node:stream";
@@ -25,15 +27,16 @@ const retryMs = 2;
 
 type Done = (error?: Error | null) => void;
 
+/** The pipes, sockets and terminals among stdout and stderr; empty unless this is a server. */
+const serverOutputs = new Set<SharedPipe>();
+
 /** Call this before anything touches one of the streams. */
 export function leavePipesBlocking(): void {
   for (const [at, name] of ["stdout", "stderr"].entries()) {
     // After a plain `fstatSync` of a pipe, Node.js 24.18 fails to follow the links to packages.
     const stats = orUndefined(() => fstatSync(at + 1, { bigint: true }));
     if (stats === undefined || !(stats.isFIFO() || stats.isSocket())) continue;
-    const value = new SharedPipe(at + 1, stats.isFIFO());
-    Object.defineProperty(process, name, { value, configurable: true, enumerable: true });
-    process.prependListener("exit", (code) => value.flush(code));
+    replaceOutput(name, new SharedPipe(at + 1, stats.isFIFO() ? "pipe" : "socket"));
   }
   const usual = Object.getOwnPropertyDescriptor(process, "stdin")?.get;
   let input: unknown;
@@ -42,6 +45,30 @@ export function leavePipesBlocking(): void {
     return input;
   };
   Object.defineProperty(process, "stdin", { get, configurable: true, enumerable: true });
+}
+
+function replaceOutput(name: string, value: SharedPipe): void {
+  Object.defineProperty(process, name, { value, configurable: true, enumerable: true });
+  process.prependListener("exit", (code) => value.flush(code));
+}
+
+/** From now on, a reader that takes no output holds up neither this process nor its exit. */
+export function unblockServerOutput(): void {
+  for (const name of ["stdout", "stderr"] as const) {
+    const { fd, isTTY } = process[name];
+    if (isTTY)
+      replaceOutput(
+        name,
+        new SharedPipe(fd, "terminal").on("error", () => {}),
+      );
+    const output: Writable = process[name];
+    if (output instanceof SharedPipe) serverOutputs.add(output);
+  }
+}
+
+/** The streams on which a server's output still waits for its reader. */
+export function pendingServerOutputs(): Writable[] {
+  return [...serverOutputs].filter((output) => output.writableLength > 0);
 }
 
 /**
@@ -66,21 +93,23 @@ function usableInput(usual: unknown): unknown {
 
 class SharedPipe extends Writable {
   readonly fd: number;
-  /** The private, non-blocking descriptor of the pipe. */
+  readonly #isPipe: boolean;
+  /** The private, non-blocking descriptor of the pipe or terminal. */
   #own: number | undefined;
   /** Waits for room in that pipe; made when it is first full. */
   #waiting: Writable | undefined;
   /**
    * Bytes that can still be written synchronously without a private descriptor, even if nobody
-   * reads.
+   * reads. A server does not count on them: its predecessor may have filled the same socket.
    */
   #room = roomBytes;
 
-  constructor(fd: number, isPipe: boolean) {
+  constructor(fd: number, kind: "pipe" | "socket" | "terminal") {
     super();
     this.fd = fd;
-    const mode = constants.O_WRONLY | constants.O_NONBLOCK;
-    this.#own = isPipe ? orUndefined(() => openSync(`/proc/self/fd/${fd}`, mode)) : undefined;
+    this.#isPipe = kind === "pipe";
+    const mode = constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY;
+    if (kind !== "socket") this.#own = orUndefined(() => openSync(`/proc/self/fd/${fd}`, mode));
   }
 
   override _writev(parts: { chunk: Buffer }[], done: Done): void {
@@ -93,7 +122,7 @@ class SharedPipe extends Writable {
     this.#room -= Math.max(bytes.length, writeBytesMin);
     // A socket that fails closes its descriptor.
     if (this.#waiting?.destroyed) this.#own = undefined;
-    const fd = this.#own ?? (this.#room >= 0 ? this.fd : undefined);
+    const fd = this.#own ?? (this.#room >= 0 && !serverOutputs.has(this) ? this.fd : undefined);
     let rest = bytes;
     try {
       if (fd !== undefined) rest = bytes.subarray(writeSync(fd, bytes));
@@ -104,7 +133,7 @@ class SharedPipe extends Writable {
       }
     }
     if (rest.length === 0) done();
-    else if (this.#own === undefined) this.#writeInThread(rest, done);
+    else if (this.#own === undefined || !this.#isPipe) this.#writeInThread(rest, done);
     else this.#whenThereIsRoom(this.#own).write(rest, done);
   }
 
@@ -114,10 +143,11 @@ class SharedPipe extends Writable {
    */
   flush(exitCode: number): void {
     this.#room = Number.POSITIVE_INFINITY;
-    if (this.writableLength === 0 || this.#own !== undefined) return;
+    if (this.writableLength === 0 || (this.#own !== undefined && this.#isPipe)) return;
     // The writes below may block forever and no JavaScript handler can run, so let signals kill the
     // process.
     for (const name of ["SIGINT", "SIGTERM", "SIGHUP"]) process.removeAllListeners(name);
+    if (this.destroyed) return;
     if (exitCode === exitCodes.interrupted) process.kill(process.pid, "SIGINT");
     if (exitCode === exitCodes.terminated) process.kill(process.pid, "SIGTERM");
     const { writableBuffer = [] } = this as { writableBuffer?: { chunk: Buffer }[] };

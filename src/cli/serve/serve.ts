@@ -9,8 +9,9 @@ import type { ProcessControl } from "../../server/node/life-cycle.ts";
 import type { ServingNode } from "../../server/node/node.ts";
 import type { NodeOptions } from "../../server/node/options.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
-import { exitNow } from "../exit.ts";
+import { exitNow, waitForServerOutput } from "../exit.ts";
 import { writeOut } from "../output/output.ts";
+import { unblockServerOutput } from "../output/shared-pipe.ts";
 import { unsavedSettings } from "./bootstrap-config.ts";
 import { configConflictsOf } from "./config-conflicts.ts";
 import { ignoredSettings } from "./retired-settings.ts";
@@ -33,6 +34,7 @@ export interface ServeInput {
 
 /** Serves until a signal stops the server; returns the exit code. */
 export async function serve(input: ServeInput): Promise<number> {
+  unblockServerOutput();
   const { env } = process;
   const files = input.bootstrap === undefined ? undefined : await prepare(input.bootstrap, input);
   const config = await loadConfig(files?.config ?? input.config, env);
@@ -89,7 +91,7 @@ export async function runServer(
   const signal = endSignal();
   logStart(control.version, config, control.telemetry);
   const { runNode } = await import("../../server/node/life-cycle.ts");
-  return await runNode(options, { ...control, signal });
+  return await runNode(options, { ...control, signal }).finally(waitForServerOutput);
 }
 
 function logStart(version: string, config: LoadedConfig, telemetry: Telemetry): void {
