@@ -163,6 +163,27 @@ test("a checkpointed segment whose recycling fails half way is recycled again", 
   expect(closedClean()).toBe(true);
 });
 
+test.for(["EMFILE", "ENFILE", "ENOSPC"])(
+  "%s that is over when the segment is full fails no write",
+  async (code) => {
+    const directory = cleanUps.directory("shortage");
+    const rows = cleanUps.rows(directory);
+    let isShort = false;
+    const files = faultyFiles((call) => {
+      if (!isShort || call !== "create") return none;
+      isShort = false;
+      return { kind: "error", error: errnoOf(code) };
+    });
+    const { store } = await openJournal({ directory, rows, files, segmentBytes: 2_600 });
+    isShort = true;
+    for (let n = 0; n < 10; n += 1) {
+      expect(await outcomeOf(put(store, "a", "x".repeat(300)))).toBe("applied");
+    }
+    expect(isShort).toBe(false);
+    await store.close();
+  },
+);
+
 describe("what is decided on top of a write that is not durable yet", () => {
   async function withOneFault(error: Error) {
     const directory = cleanUps.directory("chain");
