@@ -230,7 +230,8 @@ export const errorRegistry = {
     { retryable: false },
   ),
   store_full: unavailable(
-    "the store has no space left for new data; nothing was changed",
+    "the store has no space left for new data; nothing was changed. With EMFILE or ENFILE, the " +
+      "limit on open files is reached instead: raise it, and purge nothing",
     "free space on its disk, or find a long queue with `lockd queue ls` and `lockd queue purge` " +
       "it; `--finished` purges the outcomes that a queue keeps",
     { status: 507 },

@@ -1,6 +1,8 @@
 /** Decides whether a server is healthy, for both listeners, `check`, `doctor` and the dashboard. */
+
 import { errorEntry } from "./error-registry.ts";
 import type { HaStatus, StoreFault } from "./observation.ts";
+import { openFilesAdvice } from "./open-files-advice.ts";
 
 /** A standby reads the log once a second, so this much lag is abnormal. */
 const behindMsWarn = 5_000;
@@ -59,6 +61,10 @@ const diskIsFull = "the disk is full";
 function storeProblem({ code, detail, needsRestart }: StoreFault): HealthProblem {
   const isFull = code === "store_full";
   const text = `${isFull ? "refuses new data" : "cannot use its store"}: ${code}: ${detail}`;
+  const filesAdvice = isFull ? openFilesAdvice(detail) : undefined;
+  if (filesAdvice !== undefined) {
+    return { kind: "store", level: "fail", summary: "too many open files", text, fix: filesAdvice };
+  }
   const summary = isFull ? diskIsFull : "the store cannot be used";
   const verify = "see its log, and run lockd verify store on its machine";
   const advice = isFull || code === "store_replaced" ? errorEntry(code) : undefined;

@@ -2,9 +2,12 @@
  * Remembers why a server cannot use its store, from the results of its own calls. Asking for the
  * fault never writes, so callers without a certificate may do that.
  */
+
 import { LockdError } from "../api/errors.ts";
 import type { StoreFault } from "../api/observation.ts";
+import { openFilesAdvice } from "../api/open-files-advice.ts";
 import { reasonOf } from "../api/usage-error.ts";
+import { descriptorShortage } from "../platform/files/sqlite-failure.ts";
 import type { Clock, ScheduledCall } from "../ports/clock.ts";
 import { type ApplyResult, type Store, StoreFailure } from "../ports/store.ts";
 import type { StoreSpace } from "../ports/store-space.ts";
@@ -124,7 +127,8 @@ export class StoreFaults {
     this.#logged = fault;
     const { telemetry } = this.#deps;
     const sys = "storage.backend.core";
-    const fields = { code: fault?.code ?? code, error: fault?.detail };
+    const advice = fault && openFilesAdvice(fault.detail);
+    const fields = { code: fault?.code ?? code, error: fault?.detail, ...(advice && { advice }) };
     if (fault === undefined) telemetry.info(sys, "storage.recovered", fields);
     else if (fault.needsRestart) telemetry.error(sys, "storage.failed", fields);
     else telemetry.warn(sys, "storage.fault", fields);
@@ -149,6 +153,11 @@ export class StoreFaults {
     const fatal = this.#store?.fatalFailure?.();
     if (fatal) return { code: "store_failed", detail: fatal.message, needsRestart: true };
     const nowMs = this.#deps.clock.monotonicMs();
+    for (const [verb, { detail }] of this.#failures) {
+      // No repetition will show that this shortage is over, but the process can see for itself.
+      const wasShort = !isRepeated(verb) && openFilesAdvice(detail) !== undefined;
+      if (wasShort && descriptorShortage() === undefined) this.#failures.delete(verb);
+    }
     const faults = [...this.#failures]
       // One attempt at a poll or a write may take minutes.
       .filter(([verb, { lastMs }]) => isRepeated(verb) || nowMs - lastMs < rememberMs)

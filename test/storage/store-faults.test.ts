@@ -129,3 +129,11 @@ test.for([
   faults.watch(Object.assign(inner, { fatalFailure: () => new StoreFailure(kind, "why") }));
   expect(faults.incurable()?.detail).toBe(detail);
 });
+
+test("an upload that lacked descriptors is no fault once there are some", async () => {
+  const { faults } = await failing("corrupt");
+  faults.failed("putStream", new StoreFailure("full", "content: EMFILE: too many open files"));
+  expect(faults.current()).toBeUndefined();
+  faults.failed("putStream", new StoreFailure("full", "content: ENOSPC: no space left"));
+  expect(faults.current()?.code).toBe("store_full");
+});

@@ -4,6 +4,7 @@ import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import { lockHolderAdvice } from "../../api/lock-holder-advice.ts";
 import { foldKey } from "../../api/names.ts";
+import { openFilesAdvice } from "../../api/open-files-advice.ts";
 import { repairCommand } from "../../api/revocations.ts";
 import { exitCodeOf } from "../../api/usage-error.ts";
 import { describeFailure, plainText, shellWord } from "../../platform/text.ts";
@@ -86,6 +87,8 @@ function nextStep(error: LockdError, detail: string, command: string): string | 
   const isLocalFile = error.endpoint === undefined && fileLockCodes.has(code);
   const holderAdvice = isLocalFile ? lockHolderAdvice(detail) : undefined;
   if (holderAdvice !== undefined) return holderAdvice;
+  const filesAdvice = code.startsWith("store_") ? openFilesAdvice(detail) : undefined;
+  if (filesAdvice !== undefined) return filesAdvice;
   if (code === "node_passive" && error instanceof LockdApiError && error.leaderEndpoint) {
     const servers = shellWord([error.endpoint ?? "STANDBY", error.leaderEndpoint].join());
     return plainText(`name the owner too, with --server ${servers} or lockd context set --server`);

@@ -1,6 +1,7 @@
 /**
  * Translates SQLite and file system errors into store failures, and retries while SQLite is busy.
  */
+import { closeSync, openSync } from "node:fs";
 import { StoreFailure, type StoreFailureKind } from "../../ports/store.ts";
 import { sleep } from "../real-timers.ts";
 import { heldByText } from "./lock-holder.ts";
@@ -14,6 +15,22 @@ const kinds: readonly (readonly [RegExp, StoreFailureKind])[] = [
   [/^(SQLITE_(READONLY|PERM|CANTOPEN)|EROFS|EACCES|EPERM)/, "read_only"],
   [/^SQLITE_(CORRUPT|NOTADB)/, "corrupt"],
 ];
+
+/** More descriptors than a thread and its database need together. */
+const spareDescriptors = 16;
+
+/** EMFILE or ENFILE if this process can open hardly any more files now. */
+export function descriptorShortage(): string | undefined {
+  const opened: number[] = [];
+  try {
+    while (opened.length < spareDescriptors) opened.push(openSync("/dev/null", "r"));
+    return undefined;
+  } catch (error) {
+    return /^E[MN]FILE$/.exec(codeOf(error))?.[0];
+  } finally {
+    for (const fd of opened) closeSync(fd);
+  }
+}
 
 /** The error's code text, empty when it has none. */
 export function codeOf(error: unknown): string {
@@ -37,6 +54,10 @@ export function storeFailureOf(error: unknown, what: string): StoreFailure {
   const code = codeOf(error);
   const kind = kinds.find(([codes]) => codes.test(code))?.[1] ?? "failed";
   const reason = error instanceof Error ? error.message : String(error);
+  // Neither SQLite nor the loader of its native code has a code for why a file did not open.
+  const shortage = /^(SQLITE_CANTOPEN|ERR_DLOPEN_FAILED)/.test(code) && descriptorShortage();
+  if (shortage)
+    return new StoreFailure("full", `${what}: ${shortage}: ${reason}`, { cause: error });
   // better-sqlite3 loads its native code with the first database, and a bundled copy cannot find
   // it.
   const isBundled = code === "MODULE_NOT_FOUND";

@@ -1,8 +1,10 @@
 /** Opens the SQLite store of a directory, in either access mode. */
+
 import { existsSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
+import { openFilesAdvice } from "../../api/open-files-advice.ts";
 import { entriesOf } from "../../platform/files/atomic-file.ts";
 import {
   fileSystemOf,
@@ -110,7 +112,7 @@ function openRows(options: Parameters<typeof SqliteRows.open>[0]): Promise<Sqlit
 function unusableError(directory: string, error: unknown): unknown {
   if (!(error instanceof StoreFailure)) return error;
   const reason = error.kind === "read_only" ? whyDenied(directory, error.message) : error.message;
-  const isDiskFull = error.kind === "full" && !/^E[MN]FILE/.test(codeOf(error.cause));
+  const isDiskFull = error.kind === "full" && openFilesAdvice(error.message) === undefined;
   const advice = isDiskFull ? "; its disk is full, so free some space there" : "";
   const detail = `${directory} cannot be used: ${reason}${advice}`;
   return failure("store_unusable", detail, { cause: error });

@@ -4,8 +4,11 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { failure, LockdTimeoutError } from "../../../src/api/errors.ts";
+import { healthOf } from "../../../src/api/server-health.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { emptyBackupText } from "../../../src/features/backup/client/backup-files.ts";
+import { cacheFullError } from "../../../src/features/shared-log/storage/log/cache/cache-layout.ts";
+import { StoreFailure } from "../../../src/ports/store.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -93,4 +96,20 @@ test("an ack that is repeated is told that the first may have succeeded", async 
   const error = await engine.queues.ack(delivery).catch((thrown: unknown) => thrown);
   expect(failureReport(error).text).toContain("next: the message was acknowledged already");
   await engine.close();
+});
+
+test.for([
+  ["EMFILE", /limit on open files \(ulimit/, /purge|space|disk/],
+  ["ENFILE", /limit on open files \(sysctl/, /purge|space|disk/],
+  ["ENOSPC", /purge/, /open files/],
+] as const)("a command and a health check name the cure for %s", ([errno, cure, wrong]) => {
+  const cause = new StoreFailure("full", `/store/journal: ${errno}: open`);
+  for (const { message: detail } of [cause, cacheFullError(cause)]) {
+    const storeFault = { code: "store_full", detail, needsRestart: false };
+    const problems = JSON.stringify(healthOf({ ha: { storeFault } }).problems);
+    for (const text of [problems, failureReport(failure("store_full", detail)).text]) {
+      expect(text).toMatch(cure);
+      expect(text).not.toMatch(wrong);
+    }
+  }
 });

@@ -6,7 +6,8 @@
 import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MessagePort } from "node:worker_threads";
-import { storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
+import { openFilesAdvice } from "../../../api/open-files-advice.ts";
+import { descriptorShortage, storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
 import { StoreFailure } from "../../../ports/store.ts";
 import {
   findProgram,
@@ -130,7 +131,7 @@ export class CheckpointQueue<Segment extends { readonly path: string }> {
   }
 }
 
-/** True for transient failures: a full disk or a busy database. */
+/** True for transient failures: a full disk, too many open files, or a busy database. */
 export function isTransient({ kind }: StoreFailure): boolean {
   return kind === "full" || kind === "unavailable";
 }
@@ -176,6 +177,16 @@ export function serveCheckpoints<Job>(
   });
 }
 
+/** A worker that has died for lack of descriptors is started again by the next attempt. */
+function deathError(reason: string): StoreFailure {
+  const detail = `the journal's worker failed: ${reason}`;
+  if (openFilesAdvice(reason) !== undefined) return new StoreFailure("full", detail);
+  // Node.js reports a package whose files it cannot open as missing.
+  const shortage = descriptorShortage();
+  if (shortage === undefined) return new StoreFailure("failed", detail);
+  return new StoreFailure("full", `${detail} (${shortage})`);
+}
+
 /** Runs checkpoints one after the other in a worker thread. */
 export class Checkpointer<Job = never> {
   readonly #thread: WorkerClient<CheckpointerRequest<Job>>;
@@ -185,7 +196,7 @@ export class Checkpointer<Job = never> {
     const options = { data: { databasePath }, heapMegabytes };
     this.#thread = new WorkerClient(
       (died) => openThread(programFile(program, moduleUrl), options, died),
-      (reason) => new StoreFailure("failed", `the journal's worker failed: ${reason}`),
+      deathError,
     );
   }
 

@@ -7,6 +7,7 @@
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import path from "node:path";
+import { openFilesAdvice } from "../../../../../api/open-files-advice.ts";
 import { orUndefined } from "../../../../../api/or-undefined.ts";
 import { hash } from "../../../../../platform/bytes/checksums.ts";
 import { StoreFailure } from "../../../../../ports/store.ts";
@@ -63,6 +64,7 @@ export function slotsWithOldData(store: string, encryptionMetadata: string): str
 }
 
 export function cacheFullError(cause: StoreFailure): StoreFailure {
+  if (openFilesAdvice(cause.message) !== undefined) return cause;
   const advice = "the store has lost nothing; free some space, or set LOCKD_CACHE_DIR";
   const detail = `no room for the local cache (${cause.message}); ${advice}`;
   return new StoreFailure("full", detail, { cause });
