@@ -10,6 +10,7 @@ import { runKillChaos } from "./kill-chaos.ts";
 import { runLogChaos } from "./log-chaos.ts";
 import { runOrderChaos } from "./order-chaos.ts";
 import { runQueueChaos } from "./queue-chaos.ts";
+import { runRestartChaos } from "./restart-chaos.ts";
 import { runTransferChaos } from "./transfer-chaos.ts";
 
 const { values } = parseArgs({
@@ -31,6 +32,7 @@ const all = {
   transfer: () => runTransferChaos({ cycles, log }),
   queue: () => runQueueChaos({ cycles, log }),
   deployment: () => runDeploymentChaos(Math.ceil(cycles / 5)),
+  restart: () => runRestartChaos(Math.min(20, Math.ceil(cycles / 5))),
   counter: () =>
     runCounterChaos({ processes: Number(values.processes), rounds: Number(values.rounds) }),
   log: () => runLogChaos({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), log }),

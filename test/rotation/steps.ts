@@ -19,6 +19,7 @@ const chaosMinutes = {
   transfer: 3,
   queue: 2,
   deployment: 4,
+  restart: 2,
   counter: 1,
   log: 6,
   islands: 3,
