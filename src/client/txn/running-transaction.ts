@@ -5,6 +5,7 @@ import {
   LockdApiError,
   LockdConfigError,
   LockdTimeoutError,
+  ServerDrainingError,
 } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { TxnState } from "../../api/transactions.ts";
@@ -95,6 +96,8 @@ export class RunningTransaction implements TransactionCalls {
   readonly #home: TransactionPart;
   readonly #byClient = new Map<ClientShared, TransactionPart>();
   #over = false;
+  /** Why the body was told to stop, other than by a drain. */
+  #lost: { readonly error: unknown } | undefined;
   #isRollingBack = false;
 
   /** Without `distributed`, the transaction is local. */
@@ -107,6 +110,10 @@ export class RunningTransaction implements TransactionCalls {
       distributed,
       isOver: () => this.#over,
       unfinished: new Set(),
+      lost: (error) => {
+        if (!this.#over && !(error instanceof ServerDrainingError)) this.#lost ??= { error };
+        context.lost(error);
+      },
       leaseLeftMs: () => this.#leaseLeftMs(),
     };
     this.#home = this.#partOf(client);
@@ -177,6 +184,8 @@ export class RunningTransaction implements TransactionCalls {
     this.#over = true;
     await this.#each((part) => part.assertHeld());
     assertFinished(this.txnId, this.#context.unfinished);
+    // The body may have stopped half-way, even if the server would still commit.
+    if (this.#lost !== undefined) throw this.#lost.error;
   }
 
   /**

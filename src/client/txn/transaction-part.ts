@@ -1,6 +1,6 @@
 /** A transaction's keys and messages on one store. */
 
-import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
+import { LockdConfigError, ServerDrainingError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
 import {
@@ -178,7 +178,7 @@ export class TransactionPart implements TransactionCalls {
     // Changes that the body did not await are part of the transaction too.
     await Promise.all(granted.map(({ lease }) => lease.changes.run(async () => {}, undefined)));
     for (const { signal } of granted) {
-      if (signal.reason instanceof LeaseLostError) throw signal.reason;
+      if (signal.aborted && !(signal.reason instanceof ServerDrainingError)) throw signal.reason;
     }
     const { clock, keepAliveTimeoutMs } = this.client.options;
     const unsure = granted.filter(

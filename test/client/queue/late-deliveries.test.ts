@@ -133,8 +133,8 @@ test.for([
   const { client, clock, queues } = await lateDequeue(20_000);
   await client.enqueue("q", "second");
   const extend = queues.extend.bind(queues);
-  vi.spyOn(queues as Queues, "extend").mockImplementationOnce(async (request, call) => {
-    const result = await extend({ ...request, extendBySeconds: txnId ? 600 : 30 }, call);
+  vi.spyOn(queues as Queues, "extend").mockImplementationOnce(async (request) => {
+    const result = await extend({ ...request, extendBySeconds: txnId ? 600 : 30 });
     await new Promise<void>((resolve) => clock.schedule(31_000, resolve));
     return result;
   });
