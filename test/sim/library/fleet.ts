@@ -1,6 +1,8 @@
 /** The programs of a run, and the troubles that strike at their calls and responses. */
 
 import { callKey } from "./key-calls.ts";
+import { holdKey } from "./key-holders.ts";
+import { holdMessage } from "./message-holders.ts";
 import type { Trouble } from "./plan.ts";
 import { Program } from "./program.ts";
 import { consume, enqueueBurst } from "./queue-calls.ts";
@@ -17,11 +19,17 @@ const failover = 0.1;
 /** Leases last 2 to 6 s. */
 const freezesMs = [300, 2_000, 5_000, 9_000, 20_000];
 
-/** How long a server that has announced its shutdown goes on. */
-const drainMs = 3_000;
+/** Where only restarts happen, they are this far apart, so that no call meets two. */
+const restartGapMs = 6_000;
 
-/** The tasks of a run: calls on keys, or bursts of enqueues. */
-const tasksOf = { keys: 14, enqueues: 6, jobs: 3 };
+/** What programs do, and how often in a run. */
+const tasksOf = {
+  keys: { task: callKey, count: 14 },
+  enqueues: { task: enqueueBurst, count: 6 },
+  jobs: { task: enqueueBurst, count: 3 },
+  "key holders": { task: holdKey, count: 12 },
+  "message holders": { task: holdMessage, count: 8 },
+};
 
 export class Fleet {
   readonly #stage: Stage;
@@ -31,11 +39,12 @@ export class Fleet {
   readonly #running: Promise<unknown>[] = [];
   readonly #replica: Replica | undefined;
   #tasksLeft: number;
+  #nextRestartMs = 0;
 
   constructor(stage: Stage) {
     this.#stage = stage;
     this.#replica = stage.plan.losesWrites ? new Replica(stage) : undefined;
-    this.#tasksLeft = tasksOf[stage.plan.workload];
+    this.#tasksLeft = tasksOf[stage.plan.workload].count;
     for (let count = stage.rng.pick([2, 2, 3]); count > 0; count -= 1) this.#start();
   }
 
@@ -67,7 +76,7 @@ export class Fleet {
     this.#programs.push(program);
     program.onStep = (step, moment) => this.#atStep(program, step, moment);
     if (workload === "jobs") consume(stage, program);
-    const task = workload === "keys" ? callKey : enqueueBurst;
+    const { task } = tasksOf[workload];
     for (let loops = program.rng.pick([1, 2]); loops > 0; loops -= 1) {
       this.#await(program, this.#work(program, task));
     }
@@ -127,6 +136,9 @@ export class Fleet {
         if (program.isWorking) this.#replace();
         program.process.kill();
         return;
+      case "evicted":
+        this.#evict(program);
+        return;
       case "server drained":
         this.#drainServer();
         return;
@@ -145,19 +157,36 @@ export class Fleet {
     if (program.isWorking) consume(this.#stage, program);
   }
 
+  #evict(program: Program): void {
+    const { oracle, rng, nodes } = this.#stage;
+    const { lockd, process } = rng.pick(nodes);
+    if (!process.up || process.frozen) return;
+    for (const { call, leases } of oracle.holders.filter((holder) => holder.program === program)) {
+      for (const { namespace, key, leaseId, txnId, fencingToken } of leases) {
+        call.effectsAtLoss ??= oracle.ledger.effects.length;
+        const request = { namespace, key, leaseId, txnId, fencingToken, rollback: true };
+        lockd.release(request).catch((error: unknown) => oracle.onError(error));
+      }
+    }
+  }
+
   #drainServer(): void {
-    const { rng, nodes, draining, scheduler } = this.#stage;
+    const { rng, nodes, plan, scheduler } = this.#stage;
     const node = rng.pick(nodes);
-    const { engine, process } = node;
-    if (!process.up || process.frozen || draining.has(engine)) return;
-    draining.add(engine);
-    engine.beginDrain(drainMs);
-    const restart = (): void => {
-      if (node.engine !== engine || !process.up) return;
-      node.crash();
-      node.restart();
-    };
-    this.#running.push(scheduler.sleep(drainMs).then(restart));
+    const life = this.#stage.lifeOf(node);
+    if (!node.process.up || node.process.frozen || life.isStopping) return;
+    if (plan.hasOnlyRestarts && scheduler.now < this.#nextRestartMs) return;
+    this.#nextRestartMs = Number.POSITIVE_INFINITY;
+    if (plan.troubles.includes("evicted")) {
+      // The operator does not want to wait for the holders.
+      scheduler.after(rng.between(0, 1_000), () => {
+        for (const program of this.#programs) this.#evict(program);
+      });
+    }
+    const restarted = life.restart().then(() => {
+      this.#nextRestartMs = scheduler.now + restartGapMs;
+    });
+    this.#running.push(restarted);
   }
 }
 

@@ -12,7 +12,7 @@ import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
 import type { StoreTruth } from "../store-truth.ts";
 
-/** A write that has committed a state, or has put a payload into a queue. */
+/** A write that has committed a state, has put a payload into a queue, or has acked a message. */
 export interface Effect {
   readonly mark: string;
   /** The key or the queue. */
@@ -36,11 +36,16 @@ export class Ledger {
   readonly #scheduler: Scheduler;
   /** By the name of a record: the state or payload that it has published last. */
   readonly #published = new Map<string, string>();
+  /** By the id of a message: its newest token. */
+  readonly #tokens = new Map<string, number>();
+  /** By the id and token of a delivery: the mark of its holder. */
+  readonly #ackMarks = new Map<string, string>();
 
   constructor(truth: StoreTruth, scheduler: Scheduler) {
     this.#scheduler = scheduler;
     this.#truth = truth;
     truth.watch((name, object) => {
+      if (object === undefined && name.startsWith(messagePrefix)) this.#messageLeaves(name);
       if (object === undefined) return;
       if (name.startsWith(recordPrefix)) this.#keyLands(name, object.bytes);
       if (name.startsWith(messagePrefix)) this.#messageLands(name, object.bytes);
@@ -62,6 +67,18 @@ export class Ledger {
     return { fencingToken, endsMs: lease && notVisibleUntilMs - epochMs };
   }
 
+  /** If the message is removed under this delivery, that is an effect with this mark. */
+  markAck(delivery: { messageId: string; fencingToken: number }, mark: string): void {
+    this.#ackMarks.set(`${delivery.messageId} ${delivery.fencingToken}`, mark);
+  }
+
+  #messageLeaves(name: string): void {
+    const { queue: place, messageId } = ownerOf(name);
+    const mark = this.#ackMarks.get(`${messageId} ${this.#tokens.get(messageId)}`);
+    this.#tokens.delete(messageId);
+    if (mark !== undefined) this.effects.push({ mark, place, event: this.#scheduler.ran });
+  }
+
   #keyLands(name: string, bytes: Uint8Array): void {
     const { state } = decodeRecord(name, bytes).record;
     const place = name.slice(recordName("default", "").length);
@@ -69,8 +86,9 @@ export class Ledger {
   }
 
   #messageLands(name: string, bytes: Uint8Array): void {
-    const { staged, payload } = decodeMessage(name, bytes).message;
+    const { staged, payload, fencingToken } = decodeMessage(name, bytes).message;
     const { queue: place, messageId } = ownerOf(name);
+    this.#tokens.set(messageId, fencingToken);
     if (staged === undefined) this.#publish(name, payload.location, { place, messageId });
   }
 

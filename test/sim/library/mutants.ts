@@ -2,21 +2,44 @@
 import path from "node:path";
 import { type Patch, patchedCopy, type Sources } from "../patched-source.ts";
 import type { Property } from "./oracle.ts";
+import type { Plan } from "./plan.ts";
 import type { LibraryCode, StageOptions } from "./stage.ts";
 
 export const librarySources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src"),
-  roots: ["client/client", "client/consumers/consumer-group", "client/transports/http/http-lockd"],
+  roots: [
+    "client/client",
+    "client/consumers/consumer-group",
+    "client/jobs/define-queue",
+    "client/transports/http/http-lockd",
+    "server/server",
+  ],
   isCopied: (file) =>
-    (/^client\/(client$|leases\/|queue\/|consumers\/|txn\/)/.test(file) &&
+    (/^client\/(client$|jobs\/|leases\/|queue\/|consumers\/|txn\/)/.test(file) &&
       // It uses `import.meta`, which a copy lacks.
       file !== "client/queue/extending-thread") ||
     /^client\/transports\/http\/(http-lockd|http-queues|remote-caller|remote-call)$/.test(file) ||
+    /^client\/retry\/(server-policy|restart-wait)$/.test(file) ||
+    file === "server/server" ||
     file === "features/query/client/query-calls",
 };
 
+/** The product calls this function only for a server with real listeners. */
+const exportStop: Patch = [
+  "server/server",
+  "async function stopServer",
+  "export async function stopServer",
+];
+
+let shutdown: Promise<unknown> | undefined;
+
+export async function productShutdown(): Promise<Pick<LibraryCode, "stopServer">> {
+  shutdown ??= patchedCopy({ ...librarySources, roots: ["server/server"] }, [exportStop]);
+  return (await shutdown) as never;
+}
+
 export async function codeOf(patches: readonly Patch[]): Promise<LibraryCode> {
-  return (await patchedCopy(librarySources, patches)) as never;
+  return (await patchedCopy(librarySources, [exportStop, ...patches])) as never;
 }
 
 export interface LibraryMutant {
@@ -24,6 +47,8 @@ export interface LibraryMutant {
   /** The check that must notice it. */
   readonly property: Property;
   readonly scenario?: StageOptions["scenario"];
+  /** Chooses the seeds that are searched. Default: all. */
+  readonly needs?: (plan: Plan) => boolean;
   readonly patches: readonly Patch[];
 }
 
@@ -37,20 +62,113 @@ const remoteCall = "client/transports/http/remote-call";
 const neverLate: Patch = [lateGrants, "clock.monotonicMs() >= (sentAt + sureUntil) / 2", "false"];
 const alwaysSure: Patch = [lateGrants, "clock.monotonicMs() < sureUntil", "true"];
 
+const session = "client/leases/session";
+const heldLease = "client/leases/held-lease";
+const restartWait = "client/retry/restart-wait";
+
+const announces: Patch = ["server/server", " && options.keepsLeases !== true", ""];
+const drainSignal = 'this.lease.abort.abort(new ServerDrainingError("server_draining", message));';
+
+const callsKeys = (plan: Plan): boolean => plan.workload === "keys";
+const enqueues = (plan: Plan): boolean => ["enqueues", "jobs"].includes(plan.workload);
+const losesWrites = (plan: Plan): boolean => plan.losesWrites;
+const holdsKeys = (plan: Plan): boolean => plan.workload === "key holders";
+const restarts = (plan: Plan): boolean => holdsKeys(plan) && plan.hasOnlyRestarts;
+const closes = (plan: Plan): boolean => holdsKeys(plan) && plan.troubles.includes("closed");
+
+const holderMutants: readonly LibraryMutant[] = [
+  {
+    name: "a server tells holders of a drain that their leases survive",
+    property: "quiet drain",
+    needs: restarts,
+    patches: [announces],
+  },
+  {
+    name: "a restart commits for a holder that has stopped at its signal",
+    property: "finished",
+    needs: restarts,
+    patches: [announces],
+  },
+  {
+    name: "a drain releases a holder's lease",
+    property: "own release",
+    needs: (plan) => holdsKeys(plan) && plan.hasOlderServers,
+    patches: [
+      [
+        session,
+        drainSignal,
+        `${drainSignal} if (this.#endedBy === "session") this.close().catch(() => {});`,
+      ],
+    ],
+  },
+  {
+    name: "a drain hides the loss of a holder's lease",
+    property: "known loss",
+    needs: (plan) => holdsKeys(plan) && plan.troubles.includes("evicted"),
+    patches: [[heldLease, "this.abort.signal.reason instanceof ServerDrainingError", "false"]],
+  },
+  {
+    name: "close ignores a holder's rollbackOnDispose",
+    property: "finished",
+    needs: closes,
+    patches: [[session, " || this.rollbackOnDispose", ""]],
+  },
+  {
+    name: "a holder's commit succeeds after close has rolled back",
+    property: "success",
+    needs: closes,
+    patches: [[session, "this.#commitAfterClose()", "this.endLease(o)"]],
+  },
+  {
+    name: "a holder's rollback after a commit is silent",
+    property: "late rollback",
+    needs: holdsKeys,
+    patches: [[session, "this.#warnIfCommitted()", "undefined"]],
+  },
+  {
+    name: "a holder waits only 2 s for a restart",
+    property: "patience",
+    needs: restarts,
+    patches: [[restartWait, "= 5_000", "= 2_000"]],
+  },
+  {
+    name: "a holder's reads do not wait for a restart",
+    property: "patience",
+    needs: restarts,
+    patches: [[restartWait, "command !== undefined", "!call.changes"]],
+  },
+  {
+    name: "the holder of a message does not wait for a restart",
+    property: "patience",
+    needs: (plan) => !holdsKeys(plan) && plan.hasOnlyRestarts,
+    patches: [["client/queue/message", "?? (() => this.leftMs())", ""]],
+  },
+  {
+    name: "a holder waits for a restart beyond its timeout",
+    property: "progress",
+    needs: restarts,
+    patches: [[restartWait, " || !hasTimeFor(input, pauseMs)", ""]],
+  },
+];
+
 export const libraryMutants: readonly LibraryMutant[] = [
+  ...holderMutants,
   {
     name: "a release does not say what it expects",
     property: "success",
+    needs: losesWrites,
     patches: [["client/leases/release", "lease.confirmedChanges > 0", "false"]],
   },
   {
     name: "a transaction does not say what it expects",
     property: "whole",
+    needs: losesWrites,
     patches: [["client/txn/own-txn", "store.expected", "undefined"]],
   },
   {
     name: "work begins under a late grant",
     property: "running lease",
+    needs: callsKeys,
     patches: [
       neverLate,
       alwaysSure,
@@ -60,26 +178,31 @@ export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "a prefetched job begins under a late grant",
     property: "running job",
+    needs: enqueues,
     patches: [neverLate, alwaysSure],
   },
   {
     name: "a late renewal confirms a grant",
     property: "running lease",
+    needs: callsKeys,
     patches: [alwaysSure],
   },
   {
     name: "a delivery counts as granted when it is read",
     property: "running job",
+    needs: enqueues,
     patches: [["client/queue/subscription", "times.earliestMs(delivery)", "clock.monotonicMs()"]],
   },
   {
     name: "work that saves nothing succeeds unchecked",
     property: "sole holder",
+    needs: callsKeys,
     patches: [[withLease, "return assertStillHeld(session);", ""]],
   },
   {
     name: "an abort cuts the commit of withLease short",
     property: "failure",
+    needs: callsKeys,
     patches: [
       [withLease, "{ signal: late }), unknown)", "{ signal }), asUnknown)"],
       ["client/leases/session", "lease.mayHaveCommitted ? asUnknown(error) : error", "error"],
@@ -88,6 +211,7 @@ export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "an abort or close denies what saveAndRelease has committed",
     property: "failure",
+    needs: callsKeys,
     patches: [
       [withLease, "if (lease.isCommitted) return;", ""],
       [withLease, "lease.mayHaveCommitted ? asUnknown(error) : error", "error"],
@@ -96,6 +220,7 @@ export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "an aborted enqueue denies its effect",
     property: "failure",
+    needs: enqueues,
     patches: [
       [
         batches,
@@ -107,16 +232,19 @@ export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "an earlier replace can win",
     property: "order",
+    needs: enqueues,
     patches: [[order, "if (unique) names.add", "if (false) names.add"]],
   },
   {
     name: "the enqueues of a group overtake each other",
     property: "order",
+    needs: enqueues,
     patches: [[order, "if (group) names.add", "if (false) names.add"]],
   },
   {
     name: "an enqueue that gives up its wait lets the next one overtake",
     property: "order",
+    needs: enqueues,
     patches: [
       [
         order,
@@ -128,11 +256,13 @@ export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "enqueueMany overtakes gathered enqueues",
     property: "order",
+    needs: enqueues,
     patches: [[batches, "if (isShared) this.batcher.flush();", ""]],
   },
   {
     name: "a failed enqueueMany blocks later enqueues",
     property: "progress",
+    needs: enqueues,
     patches: [[batches, "for (const { leave } of turns) leave();", ""]],
   },
   {
@@ -180,11 +310,13 @@ export const libraryMutants: readonly LibraryMutant[] = [
   {
     name: "a refused enqueue fails its whole batch",
     property: "independence",
+    needs: enqueues,
     patches: [["client/queue/enqueue-batches", "status < 500 && status !== 429", "false"]],
   },
   {
     name: "a retried enqueue is its own duplicate",
     property: "duplicate",
+    needs: enqueues,
     patches: [
       [
         "client/transports/http/http-queues",

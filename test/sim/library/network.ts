@@ -63,6 +63,7 @@ export class Connection {
   /** Called in the program, and in the server, when it notices that the connection has broken. */
   onLost: () => void = () => {};
   onClientGone: () => void = () => {};
+  onClosed: () => void = () => {};
   readonly #network: Network;
   readonly #node: SimNode;
   readonly #client: End;
@@ -91,6 +92,7 @@ export class Connection {
   close(): void {
     this.#isOver = true;
     for (const unwatch of this.#unwatch) unwatch();
+    this.onClosed();
   }
 
   break(noticeMs = 0): void {

@@ -1,16 +1,15 @@
 /** Compares what the library tells its callers with what the store holds. */
 import { LockdError } from "../../../src/api/errors.ts";
 import type { Packet } from "../../../src/api/websocket/protocol.ts";
-import type {
-  EnqueueOptions,
-  EnqueueResult,
-  QueueMessage,
-} from "../../../src/client/queue/queue-types.ts";
+import type { EnqueueOptions, EnqueueResult } from "../../../src/client/queue/queue-types.ts";
+import type { TransactionMessage } from "../../../src/client/txn/txn-types.ts";
 import type { Violation } from "../violation.ts";
 import { checkEnqueues } from "./enqueue-checks.ts";
+import type { Holder } from "./holder.ts";
+import { checkHolder, noteLoss, noteRelease } from "./holder-checks.ts";
 import { WorkFailed } from "./key-calls.ts";
 import { type Holding, Ledger } from "./ledger.ts";
-import { troubles } from "./plan.ts";
+import { troubles, ways } from "./plan.ts";
 import { Aborted, type Program } from "./program.ts";
 import type { Stage } from "./stage.ts";
 
@@ -22,6 +21,12 @@ export type Property =
   | "failure"
   | "once"
   | "whole"
+  | "finished"
+  | "own release"
+  | "quiet drain"
+  | "known loss"
+  | "late rollback"
+  | "patience"
   | "order"
   | "independence"
   | "duplicate"
@@ -46,7 +51,14 @@ export const situations = [
   "enqueues sent again",
   "replaces",
   "failovers that lost writes",
+  "signals at which work stops",
+  "signals at which work passes it on",
+  "signals at which work ignores it",
+  "halves committed as documented",
+  "losses after a drain",
+  "evicted",
   ...troubles,
+  ...ways.map((way) => `commits by ${way}` as const),
 ] as const;
 
 export type Situation = (typeof situations)[number];
@@ -54,7 +66,7 @@ export type Situation = (typeof situations)[number];
 /** One call of the library, or one message of an `enqueueMany`. */
 export interface Call {
   readonly mark: string;
-  readonly kind: "withLease" | "acquireForUpdate" | "modify" | "transaction" | "enqueue";
+  readonly kind: (typeof ways)[number] | "modify" | "enqueue";
   readonly program: Program;
   readonly madeMs: number;
   /** The keys and queues to which it writes its mark. */
@@ -65,7 +77,7 @@ export interface Call {
   error?: unknown;
   /** Somebody else was granted the key before the work had ended. */
   isOverlapped?: boolean;
-  /** Set if the store has lost writes during the call, and so perhaps its lease. */
+  /** Set if the store has lost writes during the call, or an operator has evicted it. */
   effectsAtLoss?: number;
   /** Two commits have followed that loss, after which a repeated release cannot notice it. */
   isLossHidden?: boolean;
@@ -81,11 +93,17 @@ interface KeyLease {
   readonly fencingToken: number;
 }
 
+/** True for the error of a disposer that has failed after an exception. */
+function isSuppressing(error: unknown): error is { error: unknown; suppressed: unknown } {
+  return Object(error).name === "SuppressedError";
+}
+
 export class Oracle {
   readonly violations: Violation[] = [];
   readonly counts: Partial<Record<Situation, number>> = {};
   /** In the order in which they were made. */
   readonly calls: Call[] = [];
+  readonly holders: Holder[] = [];
   readonly txnIds: string[] = [];
   readonly ledger: Ledger;
   readonly #stage: Stage;
@@ -120,9 +138,14 @@ export class Oracle {
 
   /** Any error but the library's and the program's own is a bug. */
   onError(error: unknown): void {
+    if (isSuppressing(error)) {
+      this.onError(error.error);
+      this.onError(error.suppressed);
+      return;
+    }
     const isExpected = [LockdError, Aborted, WorkFailed].some((kind) => error instanceof kind);
-    const isAbandoned = `${error}`.includes("the handler did not end");
-    if (!isExpected && !isAbandoned) this.crashed(error);
+    const isStop = /the handler did not end|consumers stopped/.test(`${error}`);
+    if (!isExpected && !isStop) this.crashed(error);
   }
 
   begin(program: Program, kind: Call["kind"]): Call {
@@ -142,8 +165,9 @@ export class Oracle {
       await outcome;
       call.heard = "confirmed";
       if (signal.aborted || program.closed) this.count("confirmed despite an abort or close");
-    } catch (error) {
-      this.onError(error);
+    } catch (thrown) {
+      this.onError(thrown);
+      const error = isSuppressing(thrown) ? thrown.suppressed : thrown;
       call.heard = Object(error).outcomeUnknown === true ? "unknown" : "failed";
       call.error = error;
     }
@@ -157,8 +181,13 @@ export class Oracle {
     this.#stage.note(`${program.name} hears of ${mark}: ${call.heard}`, `${detail ?? ""}`);
   }
 
-  /** Only counts. */
-  onRequest([, name, args]: Packet): void {
+  onAwaitedResponse(request: Packet, response: Packet): void {
+    noteLoss(this, request, response);
+  }
+
+  onRequest(request: Packet): void {
+    noteRelease(this, request);
+    const [, name, args] = request;
     const { dedupe_key: own, idempotency_key: repeatKey = own } = Object(args);
     if (!String(name).startsWith("queue.enqueue") || repeatKey === undefined) return;
     if (this.#seen.has(repeatKey)) this.count("enqueues sent again");
@@ -196,7 +225,7 @@ export class Oracle {
     call.isOverlapped = this.ledger.ofKey(key).fencingToken > fencingToken;
   }
 
-  jobBegins(program: Program, message: QueueMessage): void {
+  jobBegins(program: Program, message: TransactionMessage): void {
     const { messageId, fencingToken } = message;
     this.#stage.note(`${program.name} begins the job ${messageId} token ${fencingToken}`);
     this.count("jobs");
@@ -218,6 +247,7 @@ export class Oracle {
 
   /** For the end of the run, when nothing is on its way any more. */
   audit(): void {
+    for (const holder of this.holders) checkHolder(this, holder);
     for (const call of this.calls) this.#checkOutcome(call);
     checkEnqueues(this, this.#stage.plan.damping === 0);
   }
@@ -229,14 +259,17 @@ export class Oracle {
     const name = `${kind} ${mark}`;
     if (written.length > reached.size) this.violate("once", name, "it took effect twice");
     if (heard === "unknown" && reached.size > 0) this.count("unknown but committed");
+    if (heard === "confirmed" && isOverlapped && !isLossHidden) {
+      this.violate("sole holder", name, "it succeeded beside the next holder");
+    }
+    if (this.holders.some((holder) => holder.call === call && holder.isExcused)) return;
     if (heard === "failed" && reached.size > 0) {
       this.violate("failure", name, `it is committed, but its caller heard: ${error}`);
     }
-    if (kind === "transaction" && reached.size > 0 && reached.size < places.length) {
+    if (reached.size > 0 && reached.size < places.length) {
       this.violate("whole", name, `it has reached only ${[...reached]} of ${places}`);
     }
     if (heard !== "confirmed" || isLossHidden) return;
-    if (isOverlapped) this.violate("sole holder", name, "it succeeded beside the next holder");
     const missing = places.filter((place) => !reached.has(place));
     // Another message may stand for an enqueue with a unique key; see `checkEnqueues`.
     if (missing.length > 0 && options?.unique === undefined) {

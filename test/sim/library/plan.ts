@@ -11,7 +11,40 @@ export const troubles = [
   "server drained",
 ] as const;
 
-export type Trouble = (typeof troubles)[number];
+/** `evicted`: an operator rolls back the leases under which the program works. */
+export type Trouble = (typeof troubles)[number] | "evicted";
+
+/** The methods of `key-holders.ts`. */
+export const keyWays = [
+  "withLease",
+  "tryWithLease",
+  "acquireForUpdate",
+  "transaction",
+  "acquire",
+  "tryAcquire",
+  "updateSession",
+  "usingLease",
+  "sharedTxnId",
+  "attachSession",
+] as const;
+
+/** The methods of `message-holders.ts`. */
+export const messageWays = [
+  "dequeue",
+  "dequeueWithState",
+  "dequeueBatch",
+  "messageIds",
+  "dequeueWithTxnId",
+  "txDequeue",
+  "subscribeStream",
+  "subscribeHandler",
+  "consumer",
+  "manualConsumer",
+  "typedWorker",
+  "transactionalWorker",
+] as const;
+
+export const ways = [...keyWays, ...messageWays];
 
 /** The calls of each workload, by their names in packets. */
 const stepsOf = {
@@ -27,6 +60,8 @@ const stepsOf = {
   ],
   enqueues: ["queue.enqueue", "queue.enqueueMany"],
   jobs: ["queue.subscribe", "queue.extend", "queue.ackMany", "queue.enqueue"],
+  "key holders": ["acquire", "keepalive", "keepalive", "update", "get", "mutate", "release"],
+  "message holders": ["queue.dequeue", "queue.subscribe", "queue.extend", "queue.ack", "update"],
 } as const;
 
 export interface Plan {
@@ -39,6 +74,10 @@ export interface Plan {
   readonly focus: readonly string[];
   /** The store fails over to a replica that lacks its newest writes. */
   readonly losesWrites: boolean;
+  /** They announce their drain, although leases survive it. */
+  readonly hasOlderServers: boolean;
+  /** Nothing happens but planned restarts, one at a time, so no holder may lose its work. */
+  readonly hasOnlyRestarts: boolean;
 }
 
 export const calmPlan: Plan = {
@@ -47,9 +86,32 @@ export const calmPlan: Plan = {
   troubles: [],
   focus: [],
   losesWrites: false,
+  hasOlderServers: false,
+  hasOnlyRestarts: false,
 };
 
 export function drawPlan(rng: Rng): Plan {
+  const plan = drawCallPlan(rng);
+  return rng.chance(0.4) ? drawHolderPlan(rng, plan) : plan;
+}
+
+/** Holders meet the same troubles, and more of those that might end their leases for them. */
+function drawHolderPlan(rng: Rng, usual: Plan): Plan {
+  const workload = rng.weighted({ "key holders": 3, "message holders": 2 });
+  const steps: readonly string[] = stepsOf[workload];
+  const plan = { ...calmPlan, workload, focus: [rng.pick(steps), rng.pick(steps)] };
+  if (rng.chance(0.2)) return { ...plan, troubles: ["server drained"], hasOnlyRestarts: true };
+  const own = rng.pick<Trouble[]>([["server drained"], ["server drained", "evicted"], ["closed"]]);
+  return {
+    ...plan,
+    damping: usual.damping,
+    troubles: rng.chance(0.5) ? own : [...own, ...usual.troubles],
+    // Only their drain could hide an eviction.
+    hasOlderServers: own.includes("evicted") || usual.hasOlderServers,
+  };
+}
+
+function drawCallPlan(rng: Rng): Plan {
   const workload = rng.weighted({ keys: 5, enqueues: 2, jobs: 3 });
   const damping = rng.pick([0, 0.3, 1]);
   const share = rng.pick([0.3, 0.6]);
@@ -67,5 +129,7 @@ export function drawPlan(rng: Rng): Plan {
     ],
     focus: [rng.pick(steps), rng.pick(steps)],
     losesWrites: workload === "keys" && rng.chance(0.25),
+    hasOlderServers: rng.chance(0.5),
+    hasOnlyRestarts: false,
   };
 }

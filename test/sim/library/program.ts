@@ -16,11 +16,16 @@ export class Program extends SimProgram {
   readonly name: string;
   readonly rng: Rng;
   readonly client: LockdClient;
+  readonly isDrainAware: boolean;
+  /** The events of which the library has warned. */
+  readonly warnings = new Set<string>();
   /** Called when a call leaves the program, and just before a response reaches it. */
   onStep: (step: string, moment: "call" | "response") => void = () => {};
   consumers: ConsumerGroup | undefined;
   /** Set once the program has begun to close its client. */
   closed: Promise<void> | undefined;
+  /** True once it has begun to close its client with that option. */
+  releasesSessions = false;
   #abort = new AbortController();
 
   constructor(stage: Stage, name: string) {
@@ -28,15 +33,24 @@ export class Program extends SimProgram {
     super(stage.scheduler, rng.chance(0.3) ? rng.between(-20_000, 20_000) : 0);
     this.name = name;
     this.rng = rng;
+    const { hasOlderServers, troubles } = stage.plan;
+    this.isDrainAware = !(
+      hasOlderServers &&
+      troubles.includes("server drained") &&
+      rng.chance(0.25)
+    );
     const endpoints = stage.nodes.map((node) => new Sockets(stage, this, node).url);
-    const warn = (event: string, fields?: object): void =>
+    const warn = (event: string, fields?: object): void => {
+      this.warnings.add(event);
       stage.note(`${name} warns ${event}`, JSON.stringify(fields));
+    };
     // On a manual clock the library waits for no real turn of the event loop.
     const clock = Object.assign(this.clock, { isManual: true });
     const options = { clock, random: rng, logger: { debug() {}, warn } };
     const { clientOver, HttpLockd } = stage.code;
     this.client = clientOver((onDraining) => new HttpLockd({ ...options, endpoints, onDraining }), {
       ...options,
+      drainAware: this.isDrainAware,
       mayFailOver: endpoints.length > 1,
       // A client with traces gathers no enqueues and no acks.
       traceContext: rng.chance(0.15) ? () => undefined : undefined,
@@ -68,7 +82,9 @@ export class Program extends SimProgram {
   }
 
   close(): Promise<void> {
-    this.closed ??= this.client.close({ releaseSessions: this.rng.chance(0.5) });
+    if (this.closed !== undefined) return this.closed;
+    this.releasesSessions = this.rng.chance(0.5);
+    this.closed = this.client.close({ releaseSessions: this.releasesSessions });
     return this.closed;
   }
 }

@@ -1,17 +1,19 @@
 /** Looks for the seeds that show a mutant. As a program: for all mutants, or those named. */
 import { seedsFrom } from "../campaign.ts";
 import { codeOf, type LibraryMutant, libraryMutants } from "./mutants.ts";
-import { runLibrarySeed } from "./simulation.ts";
+import { planOf, runLibrarySeed } from "./simulation.ts";
 
-const budget = 500;
+const budget = 1_000;
 
 export async function* seedsShowing({
   patches,
   property,
   scenario = "faults",
+  needs = () => true,
 }: LibraryMutant): AsyncGenerator<number> {
   const code = await codeOf(patches);
   for (const seed of seedsFrom(1, budget)) {
+    if (!needs(planOf(seed))) continue;
     const { violations } = await runLibrarySeed(seed, { code, scenario });
     if (violations.some((violation) => violation.property === property)) yield seed;
   }

@@ -1,22 +1,41 @@
 /** A server's end of one call: the product's WebSocket call and routes, on a simulated node. */
 import type { IncomingMessage } from "node:http";
+import type { LockdCall, MutateRequest } from "../../../src/api/lockd.ts";
 import type { AnyPlainOperation } from "../../../src/api/operations/operation.ts";
 import type { Packet } from "../../../src/api/websocket/protocol.ts";
+import { Engine } from "../../../src/engine/engine.ts";
+import * as lql from "../../../src/features/query/engine/lql.ts";
+import { StateMutator } from "../../../src/features/query/engine/state-mutator.ts";
 import type { Router } from "../../../src/server/router.ts";
 import { type CallSession, WebSocketCall } from "../../../src/server/websocket/call.ts";
 import { type WebSocketRoute, webSocketRoutes } from "../../../src/server/websocket/routes.ts";
 import type { SimNode } from "../node.ts";
+import type { ServerLife } from "./shutdown.ts";
 
 const upgrade = { headers: {}, socket: {} } as IncomingMessage;
+
+/** The product imports LQL at its first mutation, and virtual time would leap meanwhile. */
+export class EngineWithLql extends Engine {
+  #mutator: StateMutator | undefined;
+
+  override mutate(request: MutateRequest, call: LockdCall = {}) {
+    const { deps } = this;
+    this.#mutator ??= new StateMutator({ ...deps, writer: deps.writer(), lql: async () => lql });
+    return this.#mutator.mutate(request, call);
+  }
+}
 
 /** Begins the call in `packet`. `respond` gets the JSON of each packet for the client. */
 export function serve(
   node: SimNode,
+  life: ServerLife,
   [id, name, args, context = {}]: Packet,
   respond: (text: string, isLast: boolean) => void,
 ): WebSocketCall {
   const session: CallSession = {
-    isRetired: false,
+    get isRetired() {
+      return !life.isListening;
+    },
     isCongested: false,
     send: (text) => respond(text, false),
     end: (_id, text) => respond(text, true),

@@ -2,6 +2,7 @@
 import crypto from "node:crypto";
 import { clientOver } from "../../../src/client/client.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
+import { defineQueue } from "../../../src/client/jobs/define-queue.ts";
 import { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { Chaos } from "../chaos.ts";
@@ -11,12 +12,14 @@ import { Rng } from "../rng.ts";
 import type { Replayed } from "../seed-selection.ts";
 import { Fleet } from "./fleet.ts";
 import { keys } from "./key-calls.ts";
+import { productShutdown } from "./mutants.ts";
 import { playOverlap } from "./overlap.ts";
+import { drawPlan, type Plan } from "./plan.ts";
 import { replaceSockets } from "./sockets.ts";
-import { type LibraryCode, Stage, type StageOptions } from "./stage.ts";
+import { Stage, type StageOptions } from "./stage.ts";
 import { playStall } from "./stall.ts";
 
-export const product: LibraryCode = { clientOver, startConsumers, HttpLockd };
+const library = { clientOver, defineQueue, startConsumers, HttpLockd };
 
 export interface LibraryReport extends Replayed {
   readonly seed: number;
@@ -62,11 +65,19 @@ async function applyOutcomes({ nodes, oracle, rng }: Stage): Promise<void> {
 
 const scenarios = { faults: playOut, overlap: playOverlap, stall: playStall };
 
+/** The plan that a seed has in the scenario `faults`. */
+export function planOf(seed: number): Plan {
+  return drawPlan(new Rng(seed, "library").fork("plan"));
+}
+
 /** Runs one seed to its end, or to its first violation. */
 export async function runLibrarySeed(
   seed: number,
-  { trace = false, code = product, scenario = "faults" }: Partial<StageOptions> = {},
+  { trace = false, code: copy, scenario = "faults" }: Partial<StageOptions> = {},
 ): Promise<LibraryReport> {
+  // Programs do on purpose what the library warns of.
+  const restoreWarnings = replaced(process, "emitWarning", () => () => {});
+  const code = copy ?? { ...library, ...(await productShutdown()) };
   const stage = new Stage(new Rng(seed, "library"), { code, trace, scenario });
   const { oracle, scheduler } = stage;
   stage.note(JSON.stringify(stage.plan));
@@ -75,6 +86,7 @@ export async function runLibrarySeed(
     isolate(stage.rng.fork("ids")),
     replaced(crypto, "randomUUID", () => repeatKey as never),
     replaceSockets(stage),
+    restoreWarnings,
     // Programs make few calls at once, so only narrow lanes make them wait in the client.
     replaced(lanePlaces, "all", (places) => (scenario === "faults" && seed % 4 === 0 ? 1 : places)),
   ];

@@ -46,7 +46,7 @@ export class Sockets {
 
   async call(packet: OutgoingPacket, limits: AttemptLimits): Promise<WebSocketOutcome> {
     limits.signal?.throwIfAborted();
-    if (!this.#node.process.up || !this.#program.isAlive) {
+    if (!this.#isListening || !this.#program.isAlive) {
       await this.#program.sleep(1);
       return unsentFault(new Error("the connection was refused"));
     }
@@ -60,7 +60,7 @@ export class Sockets {
   probe(handler: ResponseHandler): void {
     const controller = { abort() {}, pause() {}, resume() {} };
     const fail = (): void => handler.onResponseError(controller, new Error("no connection"));
-    if (!this.#node.process.up) {
+    if (!this.#isListening) {
       this.#program.clock.schedule(1, fail);
       return;
     }
@@ -89,6 +89,10 @@ export class Sockets {
     }
   }
 
+  get #isListening(): boolean {
+    return this.#node.process.up && this.#stage.lifeOf(this.#node).isListening;
+  }
+
   #forget(call: WebSocketCall): void {
     this.#awaited.delete(call);
     if (this.#awaited.size === 0) this.#onIdle?.();
@@ -98,15 +102,17 @@ export class Sockets {
     const stage = this.#stage;
     const program = this.#program;
     const node = this.#node;
-    const { engine } = node;
+    const life = stage.lifeOf(node);
     const request: Packet = JSON.parse(`[${stage.nextNumber()},${packet.text}]`);
     const id = request[0];
     const name = String(request[1]);
     const connection = new Connection(stage.network, program.process, node);
     let served: ReturnType<typeof serve> | undefined;
+    let isDraining = false;
+    life.accept(connection, () => served?.addWindow(0));
     const channel: CallChannel = {
       get isDraining() {
-        return stage.draining.has(engine);
+        return isDraining;
       },
       advancedMs: () => Number.NEGATIVE_INFINITY,
       cancel: () => {
@@ -120,10 +126,13 @@ export class Sockets {
     const respond = (text: string, isLast: boolean): void => {
       stage.note(`${node.name} responds to #${id}`, text.slice(0, shownMax));
       if (text.includes('"internal_error"')) stage.oracle.crashed(text);
+      const { announcesDrain } = life;
       const arrive = (): void => {
+        isDraining = announcesDrain;
         stage.note(`${program.name} reads #${id}`);
         const response: Packet = JSON.parse(text);
         stage.oracle.onResponse(name, response);
+        if (this.#awaited.has(call)) stage.oracle.onAwaitedResponse(request, response);
         if (call.take(response)) this.#forget(call);
       };
       connection.toClient(arrive, () => program.onStep(name, "response"));
@@ -139,7 +148,7 @@ export class Sockets {
     stage.oracle.onRequest(request);
     stage.note(`${program.name} sends #${id} ${name} to ${node.name}`, shown(packet.text));
     connection.toServer(() => {
-      served = serve(node, request, respond);
+      served = serve(node, life, request, respond);
     });
     program.onStep(name, "call");
     return call;

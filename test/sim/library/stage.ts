@@ -1,6 +1,7 @@
 /** What the programs of one run share: a store with its servers, the network and the oracle. */
 import type { clientOver } from "../../../src/client/client.ts";
 import type { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
+import type { defineQueue } from "../../../src/client/jobs/define-queue.ts";
 import type { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { drawFaults, Faults } from "../faults.ts";
@@ -12,6 +13,8 @@ import { Trace } from "../trace.ts";
 import { Network } from "./network.ts";
 import { Oracle } from "./oracle.ts";
 import { calmPlan, drawPlan, type Plan } from "./plan.ts";
+import { EngineWithLql } from "./server.ts";
+import { ServerLife, type StopServer } from "./shutdown.ts";
 import type { Sockets } from "./sockets.ts";
 
 /** The product, or a copy of it with a seeded bug. */
@@ -19,6 +22,8 @@ export interface LibraryCode {
   readonly clientOver: typeof clientOver;
   readonly startConsumers: typeof startConsumers;
   readonly HttpLockd: typeof HttpLockd;
+  readonly defineQueue: typeof defineQueue;
+  readonly stopServer: StopServer;
 }
 
 export interface StageOptions {
@@ -41,8 +46,7 @@ export class Stage {
   readonly oracle: Oracle;
   /** By the URL under which one program knows one server. */
   readonly sockets = new Map<string, Sockets>();
-  /** The engines whose servers have announced their shutdown. */
-  readonly draining = new Set<Engine>();
+  readonly #lives = new Map<Engine, ServerLife>();
   readonly #healed = Promise.withResolvers<void>();
   #number = 0;
   isHealed = false;
@@ -74,10 +78,17 @@ export class Stage {
         clockFaults: false,
         healed: this.#healed.promise,
         mutant: undefined,
+        Engine: EngineWithLql,
         onPoint() {},
       });
     });
     this.oracle = new Oracle(this);
+  }
+
+  lifeOf(node: SimNode): ServerLife {
+    const life = this.#lives.get(node.engine) ?? new ServerLife(this, node);
+    this.#lives.set(node.engine, life);
+    return life;
   }
 
   /** A number that nothing else in this run has. */
