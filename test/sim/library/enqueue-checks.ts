@@ -84,22 +84,27 @@ function checkResult(oracle: Oracle, call: Call): void {
   }
 }
 
-/** An earlier call in the same request may have added the message, and have given up. */
+/** It gave up, its program was killed, or its `enqueueMany` failed at a later message. */
+function lacksResult({ heard, result }: Call): boolean {
+  return heard !== "failed" && result === undefined;
+}
+
+/** An earlier call in the same request may have added the message, and have got no result. */
 function hasReplacedUnknown(oracle: Oracle, call: Call): boolean {
   if (call.result?.replaced !== true) return false;
   return oracle.calls.slice(0, oracle.calls.indexOf(call)).some((other) => {
-    const overlaps = other.program === call.program && call.madeMs <= (other.heardMs ?? 0);
-    return overlaps && other.heard === "unknown" && other.options?.unique === call.options?.unique;
+    const overlaps = other.program === call.program && call.madeMs <= (other.heardMs ?? Infinity);
+    return overlaps && lacksResult(other) && other.options?.unique === call.options?.unique;
   });
 }
 
-/** A later replace in the same request may have given up before it got its result. */
+/** A later replace in the same request may have got no result. */
 function isReplacedByUnknown(oracle: Oracle, call: Call): boolean {
   const later = oracle.calls.slice(oracle.calls.indexOf(call) + 1);
   return later.some((other) => {
     const effect = oracle.ledger.effects[positionOf(oracle, other)];
     const overlaps = other.program === call.program && other.madeMs < (call.heardMs ?? 0);
-    return overlaps && other.heard === "unknown" && effect?.messageId === call.result?.messageId;
+    return overlaps && lacksResult(other) && effect?.messageId === call.result?.messageId;
   });
 }
 
