@@ -56,7 +56,7 @@ export function serveOptionsOf(
   return {
     storeUrl,
     encryption: encryptionOptionsOf(settings, env, serverBundlePath(settings, env)),
-    ha: haOptionsOf(settings),
+    ha: haOptionsOf(settings, storeUrl),
     island: islandSettingsOf(settings, env, { hasTls: tls !== undefined, isRestored }),
     blobs: blobSettingsOf(settings, env),
     listen,

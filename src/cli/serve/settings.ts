@@ -44,12 +44,12 @@ const settings = {
   ha: [
     "failover",
     "while another server owns the store: failover and auto stand by, concurrent forwards " +
-      "requests to it; single expects no other",
+      "requests to it (needs a shared log); single expects no other",
     ["failover", "concurrent", "single", "auto"],
   ],
   "ha-lease-ttl": [
     "10s",
-    "how long the owner may be silent before a standby takes over; 5s to 30m",
+    "how long the owner may be silent before a standby takes over; 5s to 30m, on PostgreSQL from 1s",
   ],
   "ha-single-presence-ttl": ["5m", "ha-lease-ttl for ha single; 0 for the default, 30m at most"],
   "island-name": ["", "name by which clients and other islands know this island; needs self"],

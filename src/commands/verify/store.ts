@@ -39,7 +39,7 @@ export default class VerifyStore extends BaseCommand {
     const target = await serverStoreTarget(flags, env);
     const config = await loadConfig(flags.config, env);
     const settings = readSettings({ flags: flagSettings(flags), env, config });
-    const ofLog = target.log && { leaseMs: haOptionsOf(settings).leaseMs };
+    const ofLog = target.log && { leaseMs: haOptionsOf(settings, target.store).leaseMs };
     const report = await verifyStoreAndTransactions({
       ...target,
       ...ofLog,

@@ -96,7 +96,8 @@ function unknownFinding(shown: string, key: string, known: readonly string[]): F
 function valueFindings(config: LoadedConfig, env: NodeJS.ProcessEnv): Finding[] {
   try {
     const settings = readSettings({ flags: {}, env, config });
-    const store = { ...settings.store, text: settings.store.text || "mem://" };
+    // The server may get its store by a flag, so assume the kind that allows the most values.
+    const store = { ...settings.store, text: settings.store.text || "postgres://host/database" };
     serveOptionsOf({ ...settings, store }, env);
     return [];
   } catch (error) {

@@ -140,7 +140,7 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
         store: mode.storeUrl,
         encryption,
         log,
-        leaseMs: haOptionsOf(settings).leaseMs,
+        leaseMs: haOptionsOf(settings, served || mode.storeUrl).leaseMs,
       };
       const ask = (server: string) =>
         serversFindings(asClientOf(input, server, clientBundle), version);

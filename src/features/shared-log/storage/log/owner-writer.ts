@@ -22,6 +22,13 @@ const renewalWaitMs = 2_000;
 /** After the lease time, an append gets this much more to succeed before the ownership ends. */
 const lastTryMs = 1_000;
 
+/**
+ * A short lease is renewed early, so that a brief pause of the process does not end it. Its owner
+ * waits for a slow store about as long as a busy owner with the default lease. That is safe, because
+ * reads still stop at `readShare`.
+ */
+const shortLease = { belowMs: 5_000, renewShare: 0.25, tryMs: 10_000 };
+
 export class OwnerWriter extends LogWriter {
   readonly isOwner = true;
   readonly #leaseMs: number;
@@ -120,7 +127,9 @@ export class OwnerWriter extends LogWriter {
   /** Renews in time, and ends the ownership when that keeps failing. */
   #watchLease(): void {
     const { clock } = this.handle.node.requests;
-    const leftMs = renewShare * this.#leaseMs - this.#elapsedMs();
+    const isShort = this.#leaseMs < shortLease.belowMs;
+    const share = isShort ? shortLease.renewShare : renewShare;
+    const leftMs = share * this.#leaseMs - this.#elapsedMs();
     if (leftMs > 0) {
       this.#timer = clock.schedule(leftMs, () => this.#watchLease());
       return;
@@ -133,7 +142,8 @@ export class OwnerWriter extends LogWriter {
       if (this.#leaseStart !== startedAt) this.#watchLease();
       else this.handle.end(this.#passiveError(error instanceof Error ? error.message : undefined));
     };
-    const timer = clock.schedule((1 - renewShare) * this.#leaseMs + lastTryMs, check);
+    const tryMs = isShort ? shortLease.tryMs : (1 - share) * this.#leaseMs + lastTryMs;
+    const timer = clock.schedule(tryMs, check);
     this.#timer = timer;
     const done = (error?: unknown): void => {
       if (this.#timer === timer) check(error);
