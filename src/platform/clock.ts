@@ -1,8 +1,6 @@
 /** The real clock behind the engine's clock port. */
-import { readFileSync, readlinkSync } from "node:fs";
 // Not the global one: programs replace that in their tests.
 import { performance } from "node:perf_hooks";
-import { orUndefined } from "../api/or-undefined.ts";
 import type {
   Instant,
   MachineClock,
@@ -10,6 +8,7 @@ import type {
   Monotonic,
   ScheduledCall,
 } from "../ports/clock.ts";
+import { bootId, namespaceId } from "./kernel-ids.ts";
 import { LeaseClock } from "./lease-clock.ts";
 import { realTimer } from "./real-timers.ts";
 
@@ -96,7 +95,5 @@ class Timer implements ScheduledCall {
 
 /** Identifies the boot. Includes the time namespace: a container may count uptime differently. */
 function bootOfMachine(): string {
-  const boot = orUndefined(() => readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim());
-  const times = orUndefined(() => readlinkSync("/proc/self/ns/time"));
-  return `${boot ?? ""} ${times ?? ""}`.trim();
+  return `${bootId() ?? ""} ${namespaceId("time") ?? ""}`.trim();
 }

@@ -11,6 +11,11 @@ export interface LogClaim {
   readonly leaseMs: number;
   /** Fingerprints of its CAs; empty without TLS. Commands leave it out. */
   readonly cas?: readonly string[] | undefined;
+  /**
+   * Identifies an address on which only one process at a time can listen. A server that starts with
+   * the owner's takes over at once.
+   */
+  readonly listener?: string | undefined;
 }
 
 export interface LogOwner extends LogClaim {

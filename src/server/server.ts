@@ -65,6 +65,8 @@ export interface ServerOptions
   readonly shutdownTimeoutMs: number;
   /** Runs after the drain, when holders no longer need the cluster, and before listeners close. */
   readonly leaveCluster?: (() => Promise<void>) | undefined;
+  /** Called just before the listeners close. Open connections are still served afterwards. */
+  readonly beforeClose?: (() => void) | undefined;
   readonly onDrained?: ((drain: DrainSummary) => void) | undefined;
 }
 
@@ -209,6 +211,7 @@ async function stopServer(
     await within(clock, Math.min(handOverMsMax, budgetMs), handOver(quiet));
   }
   await options.leaveCluster?.();
+  options.beforeClose?.();
   const leftMs = Math.max(closeMsMin, budgetMs - (clock.monotonicMs() - startedAt));
   const closed = Promise.all(listeners.map((one) => one.close())).then(() => true);
   const inTime = await Promise.race([

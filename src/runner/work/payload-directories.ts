@@ -6,20 +6,14 @@
  */
 
 import { createHash } from "node:crypto";
-import {
-  existsSync,
-  lstatSync,
-  readdirSync,
-  readFileSync,
-  readlinkSync,
-  renameSync,
-} from "node:fs";
+import { existsSync, lstatSync, readdirSync, renameSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { hostname } from "node:os";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { ProcessLock } from "../../platform/files/process-lock.ts";
 import { writing } from "../../platform/files/replace-file.ts";
+import { bootId, namespaceId } from "../../platform/kernel-ids.ts";
 import { ensurePrivateDirectory } from "../process/private-directory.ts";
 import { environmentsOf, processTable, variableIn } from "../process/process-table.ts";
 
@@ -87,9 +81,7 @@ export function abandonedDirectories(parent: string): string[] {
 
 /** Has eight hex digits that identify the host, its current boot, and the container. */
 function namePrefix(): string {
-  const boot = orUndefined(() => readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim());
-  const container = orUndefined(() => readlinkSync("/proc/self/ns/pid"));
-  const ids = [hostname(), boot ?? "", container ?? ""];
+  const ids = [hostname(), bootId() ?? "", namespaceId("pid") ?? ""];
   return `lockd-work-${createHash("sha256").update(ids.join("\n")).digest("hex").slice(0, 8)}-`;
 }
 

@@ -28,6 +28,7 @@ import type { ListenerAddress } from "../listener.ts";
 import type { HandOver, RunningServer, ServerOptions } from "../server.ts";
 import type { ServerCertificates } from "./certificates.ts";
 import type { NodeContext } from "./context.ts";
+import { listenerId } from "./listener-id.ts";
 import { warnIfLocalOnly, warnIfNameIsLoopback } from "./loopback-warnings.ts";
 import type { HaOptions, NodeOptions } from "./options.ts";
 import { Ownership } from "./ownership.ts";
@@ -159,7 +160,8 @@ class Node {
     warnIfNameIsLoopback(options.listen, server.endpoints[0], telemetry);
     // Join before claiming the store: a server that cannot join must not displace its predecessor.
     await islands.join();
-    await ownership.start([options.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
+    const [bound = ""] = server.endpoints;
+    await ownership.start([options.ha.self ?? reachableAt(bound)], listenerId(bound));
     islands.maintain();
     void sweepLoop(
       { sweep: options.sweep, clock, telemetry, ownership, idleMs: server.idleMs },
@@ -247,6 +249,7 @@ class Node {
       gate: ownership,
       cluster: islands.cluster,
       leaveCluster: islands.leave,
+      beforeClose: () => ownership.giveUpListener(),
       openForwarder: await forwarderFor(deps, ownership),
       ...(writer && { writer }),
       tls: certificates && { ...certificates.tlsOptions(defaultNamespace), ...islands.tls },

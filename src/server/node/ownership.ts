@@ -75,6 +75,8 @@ export class Ownership<Served extends OwnedEngine> implements OwnershipGate {
   readonly #stopping = new AbortController();
   readonly #faults: StoreFaults;
   #endpoints: readonly string[] = [];
+  #listener: string | undefined;
+  #isListenerClosed = false;
   #served: Served | undefined;
   #finishing: Served | undefined;
   /** Who had the store at the last poll, or why that poll failed. */
@@ -119,8 +121,9 @@ export class Ownership<Served extends OwnedEngine> implements OwnershipGate {
   }
 
   /** Call once the server listens. @throws if the first claim fails, as without write access */
-  async start(endpoints: readonly string[]): Promise<void> {
+  async start(endpoints: readonly string[], listener: string | undefined): Promise<void> {
     this.#endpoints = endpoints;
+    this.#listener = listener;
     const claim = this.#served === undefined ? this.#take() : Promise.resolve();
     // The claim may expire while the engine opens, or this process may be paused for so long that
     // it has to read the log anew. This server is a standby then, and tries again at its next poll.
@@ -136,6 +139,15 @@ export class Ownership<Served extends OwnedEngine> implements OwnershipGate {
       () => {},
     );
     await first;
+    this.#adviseSelf();
+  }
+
+  /**
+   * Call before the listener closes. A successor can then bind the address and take a shared log at
+   * once, so each further request on an open connection must prove the ownership with a frame.
+   */
+  giveUpListener(): void {
+    this.#isListenerClosed = true;
   }
 
   admit(renews = false): Promise<Redirect | undefined> | undefined {
@@ -144,7 +156,8 @@ export class Ownership<Served extends OwnedEngine> implements OwnershipGate {
       const forwards = this.#deps.ha.mode === "concurrent" && this.#owner !== undefined;
       return forwards ? Promise.resolve(this.#redirect()) : this.poll();
     }
-    return (renews ? served.log?.renew() : served.log?.catchUp())?.then(
+    const needsFrame = renews || this.#isListenerClosed;
+    return (needsFrame ? served.log?.renew() : served.log?.catchUp())?.then(
       () => undefined,
       (error: unknown) => {
         if (this.#served !== served) return this.poll();
@@ -286,7 +299,7 @@ export class Ownership<Served extends OwnedEngine> implements OwnershipGate {
   async #take(): Promise<void> {
     const { standby, ha, node, cas, openEngine } = this.#deps;
     const claim = { node, endpoints: this.#endpoints, leaseMs: ha.leaseMs, cas: cas() };
-    const taken = await standby.take(claim);
+    const taken = await standby.take({ ...claim, listener: this.#listener });
     this.#lastFailure = undefined;
     if (!("store" in taken)) return this.#recordOccupancy(taken);
     this.#hasStore = true;
@@ -319,6 +332,20 @@ export class Ownership<Served extends OwnedEngine> implements OwnershipGate {
     this.#occupancy = occupancy;
     this.#setKnownOwner(occupancy.owner);
     if (isNew) this.#logState();
+  }
+
+  /** The owner may be this server's dead predecessor. That is a warning only where it is likely. */
+  #adviseSelf(): void {
+    const { ha, telemetry } = this.#deps;
+    const { owner } = this.#occupancy;
+    const endpoint = owner?.endpoints[0];
+    if (ha.self !== undefined || endpoint === undefined) return;
+    const isLikely = ha.mode === "single" || endpoint === this.#endpoints[0];
+    telemetry[isLikely ? "warn" : "info"](sys, "ha.self.missing", {
+      owner: owner?.node,
+      effect: "if the owner is an earlier run of this server, its claim must expire first",
+      advice: "give each server its own --self URL, so that it takes over at once after a crash",
+    });
   }
 
   #setKnownOwner(owner: Occupied["owner"]): void {

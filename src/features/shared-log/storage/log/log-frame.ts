@@ -78,6 +78,7 @@ const claimShape: Shape<LogClaim> = {
   endpoints: isTexts,
   leaseMs: isAmount,
   cas: (cas) => cas === undefined || isTexts(cas),
+  listener: (listener) => listener === undefined || isText(listener),
 };
 
 const commonShape = {

@@ -99,12 +99,14 @@ export class LogStandby {
   }
 
   /**
-   * True if the owner is this process, or an earlier run of the same server. The server's name is
-   * enough only at the first poll; otherwise two servers of one name would depose each other for
-   * ever.
+   * True if the owner is this process, or an earlier run of the same server. Its name or listener
+   * is enough only at the first poll; otherwise two servers that share one would depose each other
+   * for ever.
    */
-  #mayReplace({ owner }: LogOwned, { node }: LogClaim): boolean {
-    return owner.writer === this.#node.writer || (owner.node === node && !this.#hasPolled);
+  #mayReplace({ owner }: LogOwned, { node, listener }: LogClaim): boolean {
+    const hasSameListener = listener !== undefined && owner.listener === listener;
+    const isSameServer = owner.node === node || hasSameListener;
+    return owner.writer === this.#node.writer || (isSameServer && !this.#hasPolled);
   }
 }
 
