@@ -39,6 +39,8 @@ export class Bucket {
   isDatabase = false;
   /** False for a store that lists all names, also if the caller needs only the later ones. */
   listsFromName = false;
+  /** If set, the store has one clock, which reports milliseconds and is ahead by this much. */
+  exactClockAheadMs: number | undefined;
   pageSize: number;
   highestFrameEver = 0;
   readonly turns: TurnQueue;
@@ -64,7 +66,9 @@ export class Bucket {
 
   /** What the store's clock showed, `agoMs` ago. */
   clock(agoMs = 0): number {
-    const ms = epochMs + this.#scheduler.now - agoMs + this.#rng.between(0, this.#spreadMs);
+    const trueMs = epochMs + this.#scheduler.now - agoMs;
+    if (this.exactClockAheadMs !== undefined) return Math.floor(trueMs + this.exactClockAheadMs);
+    const ms = trueMs + this.#rng.between(0, this.#spreadMs);
     return Math.floor(ms / this.#tickMs) * this.#tickMs;
   }
 

@@ -90,14 +90,21 @@ export class Incarnation {
   async run(role: Role): Promise<never> {
     await this.#loaded;
     const standby = new this.#simulation.code.LogStandby(this.#node, beforeCreate);
-    const claim = { node: this.#name, endpoints: [], leaseMs };
-    for (;;) {
+    const { identity, claimMs } = this.#simulation;
+    const claim = {
+      node: identity === "name" ? this.#name : `${this.#name}/${this.writer}`,
+      listener: identity === "listener" ? this.#name : undefined,
+      endpoints: [],
+      leaseMs: claimMs,
+    };
+    for (let isFirst = true; ; isFirst = false) {
       const sinceMs = this.#simulation.scheduler.now;
       this.#failovers = this.#simulation.failovers;
       const catchesUp = this.#rng.chance(0.5);
       try {
         const opening = role === "server" ? standby.take(claim) : this.#open(catchesUp);
         const got = await this.#watched(opening);
+        if (got instanceof LogOwned && isFirst) this.#checkRestart(got);
         if (got instanceof LogOwned) this.#checkWait(got, sinceMs);
         else if (role === "quiet") await this.#useRarely(got, catchesUp);
         else {
@@ -235,15 +242,20 @@ export class Incarnation {
     });
   }
 
+  #checkRestart({ owner }: LogOwned): void {
+    if (this.#simulation.identity === "nothing" || owner.node.split("/")[0] !== this.#name) return;
+    this.#simulation.violate("L10 progress", `${this.#name} waits for its own dead claim`);
+  }
+
   /** The wait that clients get must be the rest of the owner's lease at some moment of the poll. */
   #checkWait({ seen }: LogOwned, sinceMs: number): void {
-    const { truth, scheduler } = this.#simulation;
+    const { truth, scheduler, claimMs } = this.#simulation;
     const landedMs = truth.frames[(seen?.frame ?? 0) - 1]?.landedMs;
     if (seen === undefined || landedMs === undefined) return;
     if (this.#simulation.failovers !== this.#failovers) return;
-    const isShort = seen.freeInMs < landedMs + leaseMs - scheduler.now - storeClockErrorMs;
+    const isShort = seen.freeInMs < landedMs + claimMs - scheduler.now - storeClockErrorMs;
     const isLong =
-      seen.freeInMs > landedMs + leaseMs - Math.max(sinceMs, landedMs) + storeClockErrorMs;
+      seen.freeInMs > landedMs + claimMs - Math.max(sinceMs, landedMs) + storeClockErrorMs;
     if (!isShort && !isLong) return;
     this.#simulation.violate(
       "L08 time",

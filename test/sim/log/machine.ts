@@ -4,7 +4,6 @@ import { SimProcess } from "../process.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
-import { leaseMs } from "./log-faults.ts";
 import type { StoreLink } from "./sim-blobs.ts";
 
 /** What is paused: only the process; its timers too; or the machine with all its clocks. */
@@ -14,6 +13,7 @@ export class Machine {
   readonly process = new SimProcess();
   readonly link: StoreLink = { state: "works" };
   readonly #scheduler: Scheduler;
+  readonly #claimMs: number;
   readonly #rate: number;
   /** On some systems only the wall clock shows that the machine slept. */
   readonly #upCountsSleep: boolean;
@@ -23,7 +23,8 @@ export class Machine {
   #paused: { readonly how: PauseKind; readonly sinceMs: number } | undefined;
   #misledUpMs = -Infinity;
 
-  constructor(scheduler: Scheduler, rng: Rng) {
+  constructor(scheduler: Scheduler, rng: Rng, claimMs: number) {
+    this.#claimMs = claimMs;
     this.#scheduler = scheduler;
     this.#rate = rng.pick([0.9, 1, 1.1]);
     this.#upCountsSleep = rng.chance(0.7);
@@ -34,7 +35,12 @@ export class Machine {
    * True while a lease may be running that began before a pause which no clock here has counted.
    */
   get isMisled(): boolean {
-    return this.#upMs() - this.#misledUpMs < leaseMs;
+    return this.#upMs() - this.#misledUpMs < this.#claimMs;
+  }
+
+  /** The store has counted time that no clock here has. */
+  mislead(): void {
+    this.#misledUpMs = this.#upMs();
   }
 
   pause(how: PauseKind): void {
@@ -49,14 +55,14 @@ export class Machine {
     if (how === "sleep") this.#sleptMs += this.#scheduler.now - sinceMs;
     if (how === "clocks-stop") {
       this.#stoppedMs += this.#scheduler.now - sinceMs;
-      this.#misledUpMs = this.#upMs();
+      this.mislead();
     }
     for (const run of this.process.thaw()) this.#scheduler.after(0, run);
   }
 
   setWall(byMs: number): void {
     this.#wallOffsetMs += byMs;
-    if (byMs < 0 && !this.#upCountsSleep) this.#misledUpMs = this.#upMs();
+    if (byMs < 0 && !this.#upCountsSleep) this.mislead();
   }
 
   /** The clock port of the current run of the process. */

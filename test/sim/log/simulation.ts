@@ -29,7 +29,18 @@ export interface Focus {
   readonly serverShare: number;
   readonly failsOver?: boolean;
   readonly hasQuietHost?: boolean;
+  readonly shortClaim?: ShortClaim;
+  readonly identity?: Identity;
 }
+
+/** A claim as PostgreSQL allows it, and the range within which that database's clock steps. */
+interface ShortClaim {
+  readonly claimMs: number;
+  readonly stepMsMax: number;
+}
+
+/** What the runs of one server have in common. */
+type Identity = "name" | "listener" | "nothing";
 
 export interface LogOptions {
   readonly focus?: Focus | undefined;
@@ -56,6 +67,14 @@ const roundMs = 4_000;
 const burstsMax = 5;
 const pauseKinds = ["freeze", "sleep", "clocks-stop"] as const;
 
+/** Reads stop a fifth of a claim early, and a slow clock of the owner uses up half of that. */
+const harmlessStepShare = 0.1;
+
+function drawShortClaim(rng: Rng): ShortClaim {
+  const claimMs = rng.pick([1_000, 1_000, 2_000, 4_900]);
+  return { claimMs, stepMsMax: rng.chance(0.7) ? harmlessStepShare * claimMs : 1_500 };
+}
+
 export class LogSimulation {
   readonly rng: Rng;
   readonly scheduler: Scheduler;
@@ -65,6 +84,8 @@ export class LogSimulation {
   readonly oracle: Oracle;
   readonly code: LogCode;
   readonly setupBug: SetupBug;
+  readonly claimMs: number;
+  readonly identity: Identity;
   readonly trace: Trace;
   readonly violations: Violation[] = [];
   /** By machine: makes a call there. */
@@ -81,6 +102,8 @@ export class LogSimulation {
   };
   readonly #hosts: readonly Host[];
   readonly #serverShare: number;
+  readonly #shortClaim: ShortClaim | undefined;
+  readonly #failsOver: boolean;
   /** All that processes have ever left behind, oldest first. */
   readonly #caches: Cache[] = [];
   #setBack: (() => void) | undefined;
@@ -99,7 +122,14 @@ export class LogSimulation {
     this.scheduler = new Scheduler(rng.fork("ties"));
     this.faults = drawLogFaults(rng, options.focus?.faults);
     this.bucket = new Bucket(this.scheduler, rng.fork("bucket"));
-    this.bucket.isDatabase = options.focus ? options.focus.failsOver === true : seed % 4 === 0;
+    const claims = new Rng(seed, "claims");
+    if (options.focus) this.#shortClaim = options.focus.shortClaim;
+    else if (seed % 5 === 0) this.#shortClaim = drawShortClaim(claims);
+    this.claimMs = this.#shortClaim?.claimMs ?? leaseMs;
+    if (options.focus) this.identity = options.focus.identity ?? "name";
+    else this.identity = claims.pick<Identity>(["name", "name", "listener", "listener", "nothing"]);
+    this.#failsOver = options.focus ? options.focus.failsOver === true : seed % 4 === 0;
+    this.bucket.isDatabase = this.#failsOver || this.#shortClaim !== undefined;
     this.bucket.listsFromName = this.bucket.isDatabase || seed % 2 === 1;
     this.truth = new LogTruth(this.bucket, violate);
     this.oracle = new Oracle(this.bucket, this.truth, violate);
@@ -115,7 +145,7 @@ export class LogSimulation {
     this.#hosts = Array.from({ length: busyHosts + Number(hasQuietHost) }, (_, number) => ({
       name: `n${number}`,
       isQuiet: number === busyHosts,
-      machine: new Machine(this.scheduler, rng),
+      machine: new Machine(this.scheduler, rng, this.claimMs),
     }));
   }
 
@@ -135,6 +165,7 @@ export class LogSimulation {
   }
 
   async work(): Promise<void> {
+    if (this.#shortClaim !== undefined) this.#stepStoreClock(this.#shortClaim);
     for (const host of this.#hosts) {
       this.#start(host, undefined);
       this.#round(host);
@@ -145,7 +176,7 @@ export class LogSimulation {
       host.machine.link.onCreate = stallOn("stalls-in-write");
       host.machine.link.onTurn = stallOn("stalls-in-turn");
     }
-    if (this.bucket.isDatabase) this.#failOverLater();
+    if (this.#failsOver) this.#failOverLater();
     await this.#pass(faultyMs);
   }
 
@@ -172,7 +203,7 @@ export class LogSimulation {
 
   /** Returns what makes a database lose all that follows, unless it has lost something since. */
   prepareFailover(): (() => void) | undefined {
-    if (!this.bucket.isDatabase) return undefined;
+    if (!this.#failsOver) return undefined;
     const putBack = this.oracle.copy(true);
     const losses = this.#setBacks + this.failovers;
     return () => {
@@ -181,6 +212,17 @@ export class LogSimulation {
       this.failovers += 1;
       putBack();
     };
+  }
+
+  /** After a large step forward, an owner may serve stale reads for the rest of its claim. */
+  #stepStoreClock(claim: ShortClaim): void {
+    const isAhead = this.bucket.exactClockAheadMs === 0;
+    this.bucket.exactClockAheadMs = isAhead ? claim.stepMsMax : 0;
+    this.note(`the store's clock is ${this.bucket.exactClockAheadMs} ms ahead`);
+    if (isAhead && claim.stepMsMax > harmlessStepShare * claim.claimMs) {
+      for (const { machine } of this.#hosts) machine.mislead();
+    }
+    this.#later(this.rng.between(0, 5 * claim.claimMs), () => this.#stepStoreClock(claim));
   }
 
   /** The replica that takes over lacks up to a few seconds. */
@@ -219,7 +261,7 @@ export class LogSimulation {
     for (const host of this.#hosts) this.#kill(host);
     await this.#pass(4 * shortTimes.keepMs);
     for (const cache of [undefined, this.#caches.at(-1), rng.pick(this.#caches)]) {
-      const machine = new Machine(this.scheduler, rng);
+      const machine = new Machine(this.scheduler, rng, this.claimMs);
       let outcome: string | undefined;
       oracle.observed = oracle.newest;
       new Incarnation(this, { name: "newcomer", machine, cache }).checkProgress().then(
@@ -310,7 +352,8 @@ export class LogSimulation {
 
   /** Up to what would be three hours with the usual times. */
   #longMs(): number {
-    return this.rng.between(0, this.rng.pick([leaseMs, 3 * leaseMs, 3 * shortTimes.keepMs]));
+    const { claimMs } = this;
+    return this.rng.between(0, this.rng.pick([claimMs, 3 * claimMs, 3 * shortTimes.keepMs]));
   }
 
   #later(delayMs: number, run: () => unknown): void {
@@ -335,6 +378,7 @@ export async function runLogSeed(seed: number, options: LogOptions = {}): Promis
       ghosts,
       checkpoints,
       failovers,
+      "short claims": frames.filter(({ claim }) => claim && claim.leaseMs < leaseMs).length,
       ...oracle.counts,
       ...bucket.turns.counts,
       ...skips,
