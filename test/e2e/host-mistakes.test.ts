@@ -34,6 +34,30 @@ test("a server warns if the name in --listen is a loopback address", async (cont
   expect((await server.ended).stderr).toContain("eu resolves to a loopback address here");
 });
 
+test("only a restart replaces a claim, not a server on a host of the same name", async (context) => {
+  const { one, twin } = await hostsOf(context, ["one", "twin"], { hostName: () => "locks" });
+  const serve = async (host: Host, awaited: string) => {
+    const flags = "--listen :9341 --disable-mtls --ha single";
+    const server = host.startServer(`lockd serve --store 'disk:///mnt/shared/s?shared=1' ${flags}`);
+    await server.waitForStderr(awaited);
+    return server.stderr();
+  };
+  // As with two containers on separate networks, only the network namespace tells them apart.
+  await one.output("cat /proc/sys/kernel/random/boot_id >/mnt/shared/boot_id");
+  await twin.output("cat /mnt/shared/boot_id >/proc/sys/kernel/random/boot_id");
+  await twin.output(`ip address flush dev eth0; ip address add ${one.address}/24 dev eth0`);
+  await serve(one, '"active":true');
+  expect(await serve(twin, "its own --self")).not.toContain('"active":true');
+
+  await one.stopServer("KILL");
+  expect(await serve(one, '"active":')).toContain('"active":true');
+
+  // Two machines can have the same namespace id, and then only the boot id differs.
+  await one.stopServer("KILL");
+  await one.output("cat /proc/sys/kernel/random/uuid >/proc/sys/kernel/random/boot_id");
+  expect(await serve(one, '"active":')).toContain('"active":false');
+});
+
 test("a new address replaces one that still reaches the server", async (context) => {
   const { eu, us } = await hostsOf(context, ["eu", "us"]);
   const init = "lockd tc init eu --no-serve --witness disk:///mnt/shared/witness";

@@ -230,6 +230,48 @@ test("a server that cannot listen does not displace one of the same name", async
   expect((await acquire(first, "k")).status).toBe(200);
 });
 
+const onLinux = test.runIf(process.platform === "linux");
+
+onLinux.for(["127.0.0.1", "a socket"])("a restart on %s needs no --self", async (host, context) => {
+  const fleet = new Fleet(context);
+  const socket = { "listen-proto": "unix", listen: path.join(directoryOf(context), "socket") };
+  const isSocket = host === "a socket";
+  const first = await fleet.start(isSocket ? socket : {});
+  first.link.isCut = true;
+  await first.server.stop();
+  const elsewhere = await fleet.start();
+  expect(elsewhere.isActive()).toBe(false);
+  expect(elsewhere.said("ha.self.missing")).toMatchObject([{ level: "info" }]);
+  const again = await fleet.start(isSocket ? socket : { listen: new URL(first.url).host });
+  expect(again.isActive()).toBe(true);
+  expect(again.said("ha.self.missing")).toEqual([]);
+});
+
+onLinux("a live owner whose socket file was deleted keeps the store", async (context) => {
+  const fleet = new Fleet(context);
+  const socket = { "listen-proto": "unix", listen: path.join(directoryOf(context), "socket") };
+  await fleet.start(socket);
+  rmSync(socket.listen);
+  const second = await fleet.start(socket);
+  expect(second.isActive()).toBe(false);
+  expect(second.said("ha.self.missing")).toMatchObject([{ level: "warn" }]);
+});
+
+onLinux("a stopping owner serves no stale read beside its successor", async (context) => {
+  const fleet = new Fleet(context);
+  const first = await fleet.start({ ha: "single", "shutdown-timeout": "1m" });
+  const open = new RawConnection(first.url);
+  // The unfinished second request keeps the connection open.
+  open.say("GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\nGET /v1/describe?key=k HTTP/1.1\r\n");
+  await open.until(/200 OK/);
+  void first.stop();
+  const second = await until(() => fleet.start({ ha: "single", listen: new URL(first.url).host }));
+  expect((await acquire(second, "k")).status).toBe(200);
+  open.say("Host: localhost\r\nConnection: close\r\n\r\n");
+  await open.closed();
+  expect(open.received).toContain("node_passive");
+});
+
 test("two servers are upgraded one after the other while a client counts", async (context) => {
   const fleet = new Fleet(context);
   const members = [await fleet.start(), await fleet.start()];
@@ -340,6 +382,8 @@ test("on a disk an owner drains only if no standby waits", async (context) => {
 test.each([
   [{ ha: "both" }, "must be one of"],
   [{ "ha-lease-ttl": "4s" }, "between 5s and 30m"],
+  [{ "ha-lease-ttl": "4s", store: "aws://bucket" }, "between 5s and 30m"],
+  [{ "ha-lease-ttl": "999ms", store: "postgres://db/shop" }, "between 1s and 30m"],
   [{ "ha-lease-ttl": "31m" }, "between 5s and 30m"],
   [{ "ha-single-presence-ttl": "31m" }, "30m at most"],
   [{ "ha-single-presence-ttl": "-1s" }, "ha-single-presence-ttl"],
@@ -353,6 +397,8 @@ test("modes, lease times and the address in a claim", () => {
   const ha = (settings: object) => nodeOptionsOf({ store: "mem://", ...settings }).ha;
   expect(ha({ ha: "auto" })).toMatchObject({ mode: "failover", leaseMs: 10_000 });
   expect(ha({ ha: "single", "ha-single-presence-ttl": "0" }).leaseMs).toBe(300_000);
+  expect(ha({ store: "postgres://db/shop" }).leaseMs).toBe(10_000);
+  expect(ha({ store: "postgres://db/shop", "ha-lease-ttl": "1s" }).leaseMs).toBe(1_000);
   expect(reachableAt("https://[::]:9341")).toBe(`https://${hostname()}:9341`);
   expect(reachableAt("http://10.0.0.0:9341")).toBe("http://10.0.0.0:9341");
 });

@@ -97,8 +97,8 @@ export class TimedLog {
     return new LogStandby(this.#node(0), beforeCreate);
   }
 
-  async owner(): Promise<LogStore> {
-    const taken = await this.standby().take({ node: "a", endpoints: [], leaseMs: 10_000 });
+  async owner(leaseMs = 10_000): Promise<LogStore> {
+    const taken = await this.standby().take({ node: "a", endpoints: [], leaseMs });
     if (taken instanceof LogStore) return taken;
     throw taken;
   }
