@@ -38,6 +38,8 @@ export interface TransportCall extends LockdCall {
   readonly silenceMsMin?: number | undefined;
   /** A holder's call waits for a server's restart, but not beyond the time that this returns. */
   readonly leaseLeftMs?: (() => number) | undefined;
+  /** Called before each pause of that wait. */
+  readonly onRestartPause?: ((pauseMs: number) => void) | undefined;
   /** Overrides the client's backoff for a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
 }

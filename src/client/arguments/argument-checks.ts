@@ -155,7 +155,11 @@ function checkUnknownOption(
   const refusal =
     misplacedOptionAdvice(name, call) ?? spellingAdvice(name, Object.fromEntries(released), values);
   const advice =
-    entryFor(stem(name), byName) ?? refusal ?? spellingAdvice(name, options, values) ?? otherwise;
+    (name === "rollbackOnDispose" ? "set this property on the lease itself" : undefined) ??
+    entryFor(stem(name), byName) ??
+    refusal ??
+    spellingAdvice(name, options, values) ??
+    otherwise;
   if (advice === undefined) return;
   const error = invalidOption(`${method}: unknown option "${shown(name)}"; ${advice}`);
   if (refusal === undefined) throwOrWarn(error, {}, true);

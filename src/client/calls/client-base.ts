@@ -26,6 +26,7 @@ export interface OpenSession {
     readonly leftMs?: LeaseLeft;
     atEnd(run: (leaseOver: boolean) => void): void;
   };
+  readonly rollbackOnDispose: boolean;
   /** True if its changes may be incomplete until its holder commits them. */
   readonly needsOwnCommit: boolean;
   /** Absent in a session of 0.6.0 or before. The list grows as more sessions join. */
@@ -116,9 +117,9 @@ export class ClientBase<Shared extends ClientShared = ClientShared> {
     return { ...call, leaseLeftMs: () => shortestLeftMs(leases().filter(({ over }) => !over)) };
   }
 
-  /** Like `transportOptions`, for a call that takes a lease. */
-  notingCall(options: Call<object> | undefined): NotingCall {
-    const { signal, timeoutMs, correlationId, leaseLeftMs } = transportOptions(this, options);
+  /** Like `callIn`, for a call that takes a lease. */
+  notingCall(options: Call<object> | undefined, txnId?: string): NotingCall {
+    const { signal, timeoutMs, correlationId, leaseLeftMs } = this.callIn(txnId, options);
     const onEndpoint = (url: string): void => {
       call.endpoint = url;
     };

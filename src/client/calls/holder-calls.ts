@@ -4,6 +4,9 @@ import type { TransportCall } from "../../api/transport-call.ts";
 
 export type LeaseLeft = NonNullable<TransportCall["leaseLeftMs"]>;
 
+/** The wait lasts as long as the retries of a command take. */
+export const restartMsMax = 5_000;
+
 /** Options for a holder's call that a loop of its own repeats, or that ends stopped work. */
 export const withoutRestartWait = { leaseLeftMs: (): number => 0 };
 

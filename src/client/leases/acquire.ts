@@ -93,7 +93,7 @@ export async function acquireOnce(
 ): Promise<Grant> {
   const { lockd } = client;
   const { clock, closeTimeoutMs } = client.options;
-  const noting = client.notingCall(options);
+  const noting = client.notingCall(options, input.txnId);
   const call = Object.assign(noting, { backoff: input.backoff, sending: sendingFor(noting) });
   const ttlSeconds = protocolSeconds("ttlMs", input.ttlMs);
   checkOwner(input.owner, "acquire");

@@ -11,11 +11,11 @@ import type { BodyOut, Lockd, StateResult, StatusResult } from "../../api/lockd.
 import { literalKey } from "../../api/names.ts";
 import type { Sending, TransportCall } from "../../api/transport-call.ts";
 import { withDetails } from "../../api/with-details.ts";
-import { untilAborted } from "../../platform/pause.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import type { ResolvedSessionOptions } from "../calls/client-options.ts";
 import { leaseLeftIn, leftUntilAbort, unknownTimeLeft } from "../calls/holder-calls.ts";
+import { SerialQueue } from "../calls/serial-queue.ts";
 import { isUnreachable } from "../retry/failures.ts";
 import {
   clockDriftFraction,
@@ -121,7 +121,7 @@ export class HeldLease {
   staged: ExpectedState | undefined;
   /** Staged attachments by name, to check later whether they were committed. */
   readonly attached = new Map<string, AttachmentInfo>();
-  readonly changes = new SerialQueue();
+  readonly changes: SerialQueue;
   abort = new AbortController();
   /** Set when the lease is renewed automatically. */
   keeper: LeaseKeeper | undefined;
@@ -136,6 +136,7 @@ export class HeldLease {
     this.lockd = lockd;
     this.options = options;
     this.info = info;
+    this.changes = new SerialQueue(options.clock);
     this.expiresAtUnix = info.expiresAtUnix ?? 0;
     this.expiresAtMs = info.expiresAtMs;
     this.fencingToken = info.fencingToken;
@@ -153,13 +154,16 @@ export class HeldLease {
   transportOptions(call?: Call<object>): TransportCall {
     const { signal, timeoutMs, correlationId = this.info.correlationId } = callOptions(call);
     const leaseLeftMs = leaseLeftIn(call) ?? this.leftMs;
-    return { signal, timeoutMs, correlationId, preferEndpoint: this.info.endpoint, leaseLeftMs };
+    const { onRestartPause } = this.changes;
+    const preferEndpoint = this.info.endpoint;
+    return { signal, timeoutMs, correlationId, preferEndpoint, leaseLeftMs, onRestartPause };
   }
 
   /** How long its calls may still wait for a server. */
   readonly leftMs = (): number => {
     const heldMs = this.hold === undefined ? Infinity : leftMsOf(this.hold, this.options.clock);
-    return Math.min(heldMs, leftUntilAbort(this.abort.signal), this.workLeftMs());
+    const workMs = Math.min(leftUntilAbort(this.abort.signal), this.workLeftMs());
+    return Math.min(heldMs, workMs, this.changes.leftMs());
   };
 
   /** Sends one renewal and records the new expiry. Without a TTL, `hold` stays as it is. */
@@ -305,7 +309,7 @@ export class HeldLease {
 
   /** Runs a call that stages a change: one at a time, in call order. */
   change<T>(operation: string, o: Call<object> | undefined, work: () => Promise<T>): Promise<T> {
-    return this.changes.run(() => this.whileOpen(operation, work, true), callOptions(o).signal);
+    return this.changes.run(() => this.whileOpen(operation, work, true), callOptions(o));
   }
 
   /**
@@ -373,19 +377,4 @@ export function isOutcomeUnknown(error: unknown): boolean {
 export function isOwnConflict(error: unknown): boolean {
   if (!(error instanceof LockdError) || !error.outcomeUnknown) return false;
   return error.code === "version_conflict" || error.code === "etag_mismatch";
-}
-
-/** Runs pieces of work one after the other, in call order; a failed one does not stop the next. */
-export class SerialQueue {
-  #last: Promise<unknown> = Promise.resolve();
-
-  /** Work is dropped if its signal aborts before it starts. */
-  run<T>(work: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-    const result = this.#last.then(() => {
-      signal?.throwIfAborted();
-      return work();
-    });
-    this.#last = result.catch(() => {});
-    return untilAborted(result, signal);
-  }
 }

@@ -239,7 +239,12 @@ export class Session extends StateCalls implements LeaseSession {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    const wasOpen = !this.lease.over && !this.#hasCommittedChanges;
     await this.#close(this.rollbackOnDispose);
+    const isOvertaken = (one: OpenSession) => one.rollbackOnDispose && !one.lease.over;
+    if (!wasOpen || !this.#hasCommittedChanges || !this.#inTransaction.some(isOvertaken)) return;
+    const effect = "has committed its whole transaction, although another lease of that";
+    this.#warn("late_rollback", "the disposal", `${effect} has rollbackOnDispose; set it on each`);
   }
 
   joinSessions(inTransaction: readonly OpenSession[]): void {
@@ -267,8 +272,14 @@ export class Session extends StateCalls implements LeaseSession {
     await Promise.allSettled([lease.committing, this.#releasing]);
     if (lease.over) return;
     const isUnfinished = (one: OpenSession) => one.needsOwnCommit && !one.lease.isCommitted;
-    this.#givingUp = this.#close(this.#inTransaction.some(isUnfinished));
-    await this.#givingUp;
+    const rollback = this.#inTransaction.some(isUnfinished);
+    this.#givingUp = this.#close(rollback);
+    await this.#givingUp.catch((error: unknown) => {
+      if (!rollback && lease.dirty) {
+        this.#warn("commit_failed", "the commit", `by close() is not confirmed: ${error}`);
+      }
+      throw error;
+    });
   }
 
   /** True if the closing client has released the lease, and not its holder. */
@@ -307,16 +318,22 @@ export class Session extends StateCalls implements LeaseSession {
 
   #warnIfCommitted(): void {
     if (!this.#hasCommittedChanges) return;
-    const { options } = this.lease;
     const cause =
       this.#givingUp === undefined
         ? 'an earlier release, or the end of an "await using" block,'
         : "close({ releaseSessions: true })";
-    if (!isFirstWarning(options, cause)) return;
-    const message =
-      `the rollback of ${JSON.stringify(this.key)} has undone nothing: ${cause} has already ` +
-      "committed the changes. With rollbackOnDispose, only your own release commits";
-    warnProgram(options.logger, "client.lease.late_rollback", message);
+    const effect =
+      `has undone nothing: ${cause} has already committed the changes. ` +
+      "With rollbackOnDispose, only your own release commits";
+    this.#warn("late_rollback", "the rollback", effect);
+  }
+
+  /** A client warns of each effect once. */
+  #warn(event: string, action: string, effect: string): void {
+    const { options } = this.lease;
+    if (!isFirstWarning(options, effect)) return;
+    const message = `${action} of ${JSON.stringify(this.key)} ${effect}`;
+    warnProgram(options.logger, `client.lease.${event}`, message);
   }
 
   async #release(o: ReleaseOptions | undefined): Promise<void> {
@@ -331,7 +348,7 @@ export class Session extends StateCalls implements LeaseSession {
         if (lease.over) return;
         await releaseLease(lease, call, { rollback, triedBefore: lease.commitUnknown });
         lease.isCommitted = !rollback;
-      }, signal);
+      }, call);
     } catch (error) {
       const isCutShort = signal?.aborted !== wasAborted && !isUnsent(call.sending);
       const isOpen = isOutcomeUnknown(error) || isCutShort;

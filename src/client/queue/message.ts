@@ -19,7 +19,8 @@ import {
   statedOutcome,
   unknownIfAborted,
 } from "../calls/outcome.ts";
-import { isOutcomeUnknown, SerialQueue } from "../leases/held-lease.ts";
+import { SerialQueue } from "../calls/serial-queue.ts";
+import { isOutcomeUnknown } from "../leases/held-lease.ts";
 import { type Hold, heldSince, leftMsOf } from "../leases/lease-keeper.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { ackWithRetries } from "./ack-retries.ts";
@@ -108,7 +109,7 @@ export class Message implements QueueMessage {
   drainOver: AbortSignal | undefined;
   readonly #host: MessageHost;
   readonly #info: MessageInfo;
-  readonly #calls = new SerialQueue();
+  readonly #calls: SerialQueue;
   #settled: Settlement | undefined;
   #unconfirmed: readonly Settlement[] = [];
   #closing: Promise<void> | undefined;
@@ -120,6 +121,7 @@ export class Message implements QueueMessage {
   constructor(host: MessageHost, info: MessageInfo, state?: QueueState) {
     this.#host = host;
     this.#info = info;
+    this.#calls = new SerialQueue(host.options.clock);
     const { delivery } = info;
     this.namespace = delivery.namespace;
     this.queue = delivery.queue;
@@ -148,7 +150,7 @@ export class Message implements QueueMessage {
   }
 
   leftMs(): number {
-    return leftMsOf(this.hold, this.#host.options.clock);
+    return Math.min(leftMsOf(this.hold, this.#host.options.clock), this.#calls.leftMs());
   }
 
   get notVisibleUntil(): Date {
@@ -212,7 +214,7 @@ export class Message implements QueueMessage {
 
   /** As `ack` once the extender has stopped, but `send` makes the call. */
   ackThrough<Result>(send: (message: Message) => Promise<Result>) {
-    return this.#calls.run(() => this.#settleNow("ack", () => send(this)), undefined);
+    return this.#calls.run(() => this.#settleNow("ack", () => send(this)));
   }
 
   /**
@@ -281,7 +283,7 @@ export class Message implements QueueMessage {
 
   /** As `extend`, without stopping the extender: for the extender's own use. */
   extendNow(o?: Call<ExtendOptions>, stored?: StoredWithLease): Promise<Date> {
-    const { byMs, signal } = callOptions(o);
+    const { byMs } = callOptions(o);
     return this.#calls.run(async () => {
       this.#assertUnsettled("extend");
       const { queues } = this.#host.lockd;
@@ -293,12 +295,12 @@ export class Message implements QueueMessage {
       const limit = new CallLimit(this.#host.options.clock, this.#transportOptions(o));
       this.adopt(await withCurrentEtag(fields, (one) => queues.extend(one, limit.left)), sentAt);
       return this.leaseExpiresAt;
-    }, signal);
+    }, callOptions(o));
   }
 
   /** Resolves when no call is in flight; an aborted extension may still have been running. */
   idle(): Promise<void> {
-    return this.#calls.run(async () => {}, undefined);
+    return this.#calls.run(async () => {});
   }
 
   /** Adopts the result of an extension, ignoring fields that the server left empty. */
@@ -355,7 +357,7 @@ export class Message implements QueueMessage {
     const { signal } = callOptions(o);
     const send = ({ sending }: TransportCall): Promise<void> => {
       const request = () => work(Object.assign(this.#transportOptions(o), { sending }));
-      return this.#calls.run(() => this.#settleNow(how, request), signal);
+      return this.#calls.run(() => this.#settleNow(how, request), callOptions(o));
     };
     // An earlier ack that had no response keeps the outcome open, whatever becomes of this one.
     const sendAfter = this.#unconfirmed.includes(how) ? () => send({}) : send;
@@ -394,7 +396,9 @@ export class Message implements QueueMessage {
     const { correlationId = this.correlationId } = callOptions(o);
     const { endpoint: preferEndpoint } = this.#info;
     const leaseLeftMs = leaseLeftIn(o) ?? (() => this.leftMs());
-    return { ...transportOptions(this.#host, o), correlationId, preferEndpoint, leaseLeftMs };
+    const { signal, timeoutMs } = transportOptions(this.#host, o);
+    const { onRestartPause } = this.#calls;
+    return { signal, timeoutMs, correlationId, preferEndpoint, leaseLeftMs, onRestartPause };
   }
 
   #assertUnsettled(what: string): void {

@@ -164,7 +164,7 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     const startedMs = clock.monotonicMs();
     const limit = new CallLimit(clock, o);
     let request = fields;
-    let call = this.notingCall(o);
+    let call = this.notingCall(o, o.txnId);
     try {
       // The call is repeated if the leases of all its messages have ended on their way.
       for (;;) {

@@ -2,13 +2,11 @@
  * The rule for a holder's calls. A lease survives a restart of its server, so the work that is done
  * under it should too. A call is a holder's if it has `leaseLeftMs`.
  */
+import { restartMsMax } from "../calls/holder-calls.ts";
 import { updatePauseMs } from "./backoff.ts";
-import { hintMsOf, isPassive, isUnreachable } from "./failures.ts";
+import { hintMsOf, isLeaving, isPassive, isUnreachable } from "./failures.ts";
 import { isExhausted, type RetryDecision, retryAfter } from "./retry.ts";
 import { hasTimeFor, type RuleInput } from "./server-call.ts";
-
-/** As long as the retries of a command take. */
-const restartMsMax = 5_000;
 
 /** It pauses and counts as `retryChange` does, so that it takes no attempt away from that rule. */
 export function awaitRestart(input: RuleInput, error: Error): RetryDecision | undefined {
@@ -16,11 +14,13 @@ export function awaitRestart(input: RuleInput, error: Error): RetryDecision | un
   const { command, restartRetries } = call.settings;
   if (command !== undefined || call.longPoll?.waitsFor === "lease" || current.isClosing) return;
   // A wait for a takeover that has run out was also long enough for a restart.
-  const isStarting = isPassive(error) && history.takeoverEndsMs === undefined;
-  if (!isStarting && !isUnreachable(error)) return undefined;
+  const isRestarting = isLeaving(error) && history.takeoverEndsMs === undefined;
+  if (!isRestarting && !isUnreachable(error)) return undefined;
   const retries = history.retries + 1;
   const pauseMs = updatePauseMs(retries, hintMsOf(error));
   if (pauseMs >= (current.leaseLeftMs?.() ?? 0) || !hasTimeFor(input, pauseMs)) return undefined;
+  // A draining server refuses a transaction's next key or message. The restart is still to come.
+  if (isRestarting && !isPassive(error)) history.restartEndsMs = undefined;
   history.restartEndsMs ??= current.nowMs + restartMsMax;
   if (current.nowMs >= history.restartEndsMs) return undefined;
   if (isExhausted(retries, call.backoff?.failureRetries ?? restartRetries)) return undefined;

@@ -176,7 +176,7 @@ export class TransactionPart implements TransactionCalls {
   async assertHeld(): Promise<void> {
     const granted = [...this.#granted.values()];
     // Changes that the body did not await are part of the transaction too.
-    await Promise.all(granted.map(({ lease }) => lease.changes.run(async () => {}, undefined)));
+    await Promise.all(granted.map(({ lease }) => lease.changes.run(async () => {})));
     for (const { signal } of granted) {
       if (signal.aborted && !(signal.reason instanceof ServerDrainingError)) throw signal.reason;
     }
@@ -343,9 +343,8 @@ class TransactionSession extends Session {
     throw notAllowedError("released");
   }
 
-  override endLease(): Promise<void> {
-    return this.release();
-  }
+  /** The transaction's decision may be on its way, so a closing client leaves the key alone. */
+  override async giveUp(): Promise<void> {}
 
   override async updateAndRelease(): Promise<UpdateResult> {
     throw notAllowedError("committed");

@@ -7,7 +7,7 @@ import type { Readable, Writable } from "node:stream";
 import type { PoolClient } from "pg";
 import { apiErrorOf, failure, LockdError } from "../../api/errors.ts";
 import { reasonOf } from "../../api/usage-error.ts";
-import { SerialQueue } from "../../client/leases/held-lease.ts";
+import { SerialQueue } from "../../client/calls/serial-queue.ts";
 import type { StoreTransaction } from "../../client/txn/txn-ports.ts";
 import type { Recovery } from "../../features/sql/client/recovery.ts";
 import { SqlTransaction } from "../../features/sql/client/sql-transaction.ts";
@@ -20,7 +20,7 @@ export class CommandSql {
   readonly #recovery: Recovery<PoolClient>;
   readonly #onFinish: () => void;
   readonly #transaction: SqlTransaction<PoolClient>;
-  readonly #statements = new SerialQueue();
+  readonly #statements: SerialQueue;
   /** The statements that are waiting or running. */
   #unfinished = 0;
   #db: PoolClient | undefined;
@@ -32,6 +32,7 @@ export class CommandSql {
   constructor(recovery: Recovery<PoolClient>, txnId: string, onFinish: () => void) {
     this.#recovery = recovery;
     this.#onFinish = onFinish;
+    this.#statements = new SerialQueue(recovery.clock);
     this.#transaction = new SqlTransaction(recovery, txnId);
   }
 
@@ -49,7 +50,7 @@ export class CommandSql {
     socket.once("close", killed);
     this.#unfinished += 1;
     try {
-      return await this.#statements.run(() => this.#run(request, socket), undefined);
+      return await this.#statements.run(() => this.#run(request, socket));
     } catch (error) {
       const { code, detail } = describeFailure(this.#fail(error));
       return { error: code, detail };

@@ -73,6 +73,10 @@ const holders: Record<string, Holder> = {
   "many-by-id": ofKey(({ txnId }, client) =>
     client.enqueueMany("out", [{ payload: "1" }], { txnId }),
   ),
+  "acquire-by-id": ofKey(({ txnId }, client) => client.acquire("next", { txnId, waitMs: 0 })),
+  "dequeue-by-id": ofKey(({ txnId }, client) =>
+    client.dequeue("none", { owner: "w", txnId, waitMs: 0 }),
+  ),
   "commit-by-id": ofKey(({ txnId, namespace, key }, client) =>
     client.txn.commit({ txnId, participants: [{ namespace, key }] }),
   ),

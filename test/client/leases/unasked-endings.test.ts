@@ -1,5 +1,5 @@
 /** What a server's drain and a closing client may decide for a holder. */
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { LeaseLostError, ServerDrainingError } from "../../../src/api/errors.ts";
 import type { LeaseSession } from "../../../src/client/types.ts";
 import { startConsumers } from "../../../src/index.ts";
@@ -12,7 +12,7 @@ const closed = { code: "invalid_option", message: "this client was closed" };
 function fixture() {
   const warnings: string[] = [];
   const warn = (event: string, fields?: { message?: unknown }) => {
-    if (event === "client.lease.late_rollback") warnings.push(String(fields?.message));
+    if (event.startsWith("client.lease.")) warnings.push(String(fields?.message));
   };
   const made = sessionFixture({ logger: { debug() {}, warn } });
   made.lockd.close = async () => {};
@@ -128,6 +128,14 @@ describe("close with releaseSessions", () => {
     expect(warnings).toEqual([]);
   });
 
+  it("warns if its commit fails", async () => {
+    const { client, clock, warnings } = fixture();
+    await (await client.acquire("anna")).save(90);
+    await clock.advance(60_000);
+    await client.close({ releaseSessions: true });
+    expect(warnings).toEqual([expect.stringContaining('"anna" by close() is not confirmed')]);
+  });
+
   it("lets a later release succeed if there was nothing to commit", async () => {
     const { client } = fixture();
     const lease = await client.acquire("anna");
@@ -162,6 +170,14 @@ describe("close with releaseSessions", () => {
   });
 });
 
+it("rollbackOnDispose as an option gets a warning, because it has no effect", async () => {
+  const emit = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => emit.mockRestore());
+  const options = { ttlMs: 1_000, rollbackOnDispose: true };
+  await fixture().client.acquire("anna", options);
+  expect(String(emit.mock.calls)).toContain("set this property on the lease itself");
+});
+
 describe("a rollback after a commit", () => {
   it("warns once, also for another key of the transaction", async () => {
     const { twoKeys, warnings } = fixture();
@@ -171,6 +187,15 @@ describe("a rollback after a commit", () => {
     await bert.release({ rollback: true });
     await anna.release({ rollback: true });
     expect(warnings).toEqual([expect.stringMatching(/"bert" has undone nothing: an earlier/)]);
+  });
+
+  it.for([false, true])("warns if a disposal overtakes another key's flag: %s", async (flag) => {
+    const { twoKeys, warnings } = fixture();
+    const { anna, bert } = await twoKeys();
+    anna.rollbackOnDispose = flag;
+    await bert.save(110);
+    await bert[Symbol.asyncDispose]();
+    expect(warnings).toEqual(flag ? [expect.stringContaining('the disposal of "bert"')] : []);
   });
 
   it("warns if the commit is still on its way", async () => {

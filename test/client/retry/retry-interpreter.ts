@@ -97,6 +97,20 @@ const calls: Readonly<Record<string, (context: CallContext) => Promise<unknown>>
   },
   "held-increment": async ({ client }) =>
     (await client.acquire(acquiring)).mutate("/n++", { ifVersion: null, ifEtag: null }),
+  "queued-release": async ({ client, call, log }) => {
+    const held = await client.acquire(acquiring);
+    const saving = held.save({}).catch(() => {});
+    await held.release(call).catch((error) => log(describeError(error)));
+    await saving;
+  },
+  "queued-ack": async ({ client, call, log }) => {
+    const message = await client.dequeue("q", { owner: "w", waitMs: 0 });
+    const extending = message?.extend().catch(() => {});
+    await message?.ack(call).catch((error) => log(describeError(error)));
+    await extending;
+  },
+  "second-key": ({ client }) =>
+    client.transaction((tx) => tx.acquireAll(["j", { key: "k", waitMs: 0 }]), { ttlMs: 600_000 }),
   "first-enqueue": ({ client }) => client.transaction((tx) => tx.enqueue("q", {})),
   load: ({ client }) => client.load("k"),
   "for-update": ({ client, call }) => client.acquireForUpdate(acquiring, (s) => s.save({}), call),

@@ -129,7 +129,7 @@ const holderMutants: readonly LibraryMutant[] = [
     name: "a holder waits only 2 s for a restart",
     property: "patience",
     needs: restarts,
-    patches: [[restartWait, "= 5_000", "= 2_000"]],
+    patches: [[restartWait, "+ restartMsMax", "+ 2_000"]],
   },
   {
     name: "a holder's reads do not wait for a restart",
