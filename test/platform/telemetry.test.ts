@@ -79,3 +79,23 @@ test.for([
     );
   }
 });
+
+test("a gap in the log lasts until the reader has emptied the buffer", () => {
+  const events: string[] = [];
+  const waiting: (() => void)[] = [];
+  const stderr = new Writable({
+    write(chunk, _, done) {
+      events.push(JSON.parse(String(chunk)).msg);
+      waiting.push(done);
+    },
+  });
+  const spy = vi.spyOn(process, "stderr", "get").mockReturnValue(stderr as typeof process.stderr);
+  onTestFinished(() => spy.mockRestore());
+  const telemetry = openTelemetry({ level: "error", mode: "json" });
+  const text = "x".repeat(logBufferBytesMax / 2);
+  for (const event of ["first", "second", "third"]) telemetry.error("sys", event, { text });
+  waiting.shift()?.();
+  telemetry.error("sys", "fourth", {});
+  for (const done of waiting) done();
+  expect(events).toEqual(["first", "second", "log.dropped"]);
+});

@@ -137,3 +137,13 @@ test("an upload that lacked descriptors is no fault once there are some", async 
   faults.failed("putStream", new StoreFailure("full", "content: ENOSPC: no space left"));
   expect(faults.current()?.code).toBe("store_full");
 });
+
+test("writes that lack descriptors stay a fault until one succeeds", async () => {
+  const { clock, faults, apply } = await failing("full");
+  apply.mockRejectedValue(new StoreFailure("full", "journal: EMFILE: too many open files"));
+  await clock.advance(5_000);
+  expect(faults.current()?.detail).toContain("EMFILE");
+  apply.mockRestore();
+  await clock.advance(5_000);
+  expect(faults.current()).toBeUndefined();
+});
