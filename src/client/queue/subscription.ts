@@ -238,7 +238,8 @@ async function runHandler(
     }
   } catch (error) {
     // A server's shutdown is no failure of the job.
-    const isStopped = stopped.aborted || txSignal?.reason instanceof ServerDrainingError;
+    const isDrained = [error, txSignal?.reason].some((one) => one instanceof ServerDrainingError);
+    const isStopped = stopped.aborted || isDrained;
     outcome = { kind: isStopped ? "stopped" : "failed", error: inspectable(error) };
   }
   done();

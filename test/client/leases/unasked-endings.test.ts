@@ -77,7 +77,7 @@ describe("a server that announces its drain", () => {
     await expect(hold()).rejects.toBeInstanceOf(LeaseLostError);
   });
 
-  it("counts no failure for a job that throws at its signal", async () => {
+  it.for(["tx", "withLease"])("counts no failure for a job that %s stops", async (how) => {
     const { client, draining } = fixture();
     await client.enqueue("jobs", {}, { maxAttempts: 1 });
     const failures: number[] = [];
@@ -87,9 +87,10 @@ describe("a server that announces its drain", () => {
         transaction: true,
         onError() {},
         async handler({ tx, signal, message }) {
-          await tx.acquire("k");
-          if (failures.push(message.failureAttempts) === 1) draining("fake://one");
-          signal.throwIfAborted();
+          const work = () => failures.push(message.failureAttempts) === 1 && draining("fake://one");
+          if (how === "tx") await tx.acquire("k").then(work);
+          else await client.withLease("k", (lease) => work() || lease.signal.throwIfAborted());
+          if (signal.aborted) throw new Error("stopped");
         },
       },
     ]);
