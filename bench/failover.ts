@@ -6,8 +6,8 @@
  * The part `owner` kills the owner of a store in PostgreSQL instead. A standby takes over, or the
  * server is started again. It also counts the leases that are lost.
  *
- * node bench/failover.ts [ROUNDS] [leader|owner]; needs `npm run build`, PostgreSQL, and `etcd` from
- * the package etcd-server
+ * node bench/failover.ts [ROUNDS] [leader|owner]; needs `npm run build`, PostgreSQL, and `etcd`
+ * from the package etcd-server
  */
 import { spawnSync } from "node:child_process";
 import { randomUUID } from "node:crypto";

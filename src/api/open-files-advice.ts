@@ -1,6 +1,6 @@
 /**
- * A shortage of file descriptors has the error code of a full disk, but freeing space cannot end it.
- * Only the text of a failure tells the two apart, once it has left its thread or its server.
+ * A shortage of file descriptors has the error code of a full disk, but freeing space cannot end
+ * it. Only the text of a failure tells the two apart, once it has left its thread or its server.
  */
 
 /** Undefined unless `detail` reports such a shortage. */

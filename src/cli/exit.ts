@@ -36,8 +36,8 @@ export async function waitForServerOutput(): Promise<void> {
 }
 
 /**
- * For a finished command: ends the process if file calls outlast its output, or if it has served and
- * its output is stalled.
+ * For a finished command: ends the process if file calls outlast its output, or if it has served
+ * and its output is stalled.
  */
 export function exitDespiteHungCalls(): void {
   const check = (): void => {

@@ -47,8 +47,8 @@ export function openTelemetry(options: TelemetryOptions): Telemetry {
 }
 
 /**
- * Once the buffer is full, drops lines until the reader has emptied it. That leaves one gap, and the
- * notice stands in its place.
+ * Once the buffer is full, drops lines until the reader has emptied it. That leaves one gap, and
+ * the notice stands in its place.
  */
 function stderrWriter(noticeOf: (dropped: number) => string): (line: string) => void {
   // A string would become a slice of Node's buffer pool, and retain all of that while it waits.

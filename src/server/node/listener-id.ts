@@ -1,8 +1,8 @@
 /**
- * Lets a restarted server recognise its predecessor's claim. In one network namespace of one kernel,
- * only one process can listen on an address and port. So a server that finds its own listener's id
- * in a claim knows that the owner no longer listens. A host name would not prove that, because two
- * machines can share it.
+ * Lets a restarted server recognise its predecessor's claim. In one network namespace of one
+ * kernel, only one process can listen on an address and port. So a server that finds its own
+ * listener's id in a claim knows that the owner no longer listens. A host name would not prove
+ * that, because two machines can share it.
  */
 import { hash } from "node:crypto";
 import { readFileSync } from "node:fs";

@@ -24,8 +24,8 @@ const lastTryMs = 1_000;
 
 /**
  * A short lease is renewed early, so that a brief pause of the process does not end it. Its owner
- * waits for a slow store about as long as a busy owner with the default lease. That is safe, because
- * reads still stop at `readShare`.
+ * waits for a slow store about as long as a busy owner with the default lease. That is safe,
+ * because reads still stop at `readShare`.
  */
 const shortLease = { belowMs: 5_000, renewShare: 0.25, tryMs: 10_000 };
 
