@@ -142,6 +142,8 @@ class SharedPipe extends Writable {
    * drops those queued behind it.
    */
   flush(exitCode: number): void {
+    // What the other listeners of the exit write must go out at once, also in a server.
+    serverOutputs.delete(this);
     this.#room = Number.POSITIVE_INFINITY;
     if (this.writableLength === 0 || (this.#own !== undefined && this.#isPipe)) return;
     // The writes below may block forever and no JavaScript handler can run, so let signals kill the
