@@ -236,11 +236,12 @@ async function runHandler(
     if (!(await (ending ? withinGrace(clock, ended, ending, closeTimeoutMs) : ended))) {
       throw new Error(`the handler did not end within ${closeTimeoutMs} ms`);
     }
-  } catch (error) {
+  } catch (thrown) {
+    const error = inspectable(thrown);
     // A server's shutdown is no failure of the job.
     const isDrained = [error, txSignal?.reason].some((one) => one instanceof ServerDrainingError);
     const isStopped = stopped.aborted || isDrained;
-    outcome = { kind: isStopped ? "stopped" : "failed", error: inspectable(error) };
+    outcome = { kind: isStopped ? "stopped" : "failed", error };
   }
   done();
   work.end();
