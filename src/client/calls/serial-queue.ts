@@ -7,7 +7,8 @@ import { restartMsMax } from "./holder-calls.ts";
 interface Turn {
   readonly timeoutMs: number;
   deadlineMs: number;
-  readonly reject: (error: unknown) => void;
+  /** Set only where a timeout can end the wait, because it costs two promises. */
+  reject?: (error: unknown) => void;
   /** The end of its own wait for a restart, once it has queued behind such a wait. */
   waitEndsMs?: number;
 }
@@ -28,22 +29,26 @@ export class SerialQueue {
 
   /** Work is dropped if its signal aborts before it starts. */
   run<T>(work: () => Promise<T>, { signal, timeoutMs = Infinity }: CallOptions = {}): Promise<T> {
-    const { promise, resolve, reject } = Promise.withResolvers<T>();
     const deadlineMs = timeoutMs === Infinity ? Infinity : this.#clock.monotonicMs() + timeoutMs;
-    const turn = { timeoutMs, deadlineMs, reject };
+    const turn: Turn = { timeoutMs, deadlineMs };
     this.#queued.add(turn);
-    this.#last = this.#last.then(async () => {
-      if (!this.#queued.delete(turn)) return;
+    const result = this.#last.then(() => {
+      if (!this.#queued.delete(turn)) throw timedOutError();
       this.#running = turn;
-      try {
-        signal?.throwIfAborted();
-        resolve(await work());
-      } catch (error) {
-        reject(error);
-      }
-      this.#running = undefined;
+      signal?.throwIfAborted();
+      return work();
     });
-    return untilAborted(promise, signal);
+    const end = (): void => {
+      this.#running = undefined;
+    };
+    this.#last = result.then(end, end);
+    const isFirst = this.#running === undefined && this.#queued.size === 1;
+    if (isFirst || timeoutMs === Infinity) return untilAborted(result, signal);
+    const limited = new Promise<T>((resolve, reject) => {
+      turn.reject = reject;
+      result.then(resolve, reject);
+    });
+    return untilAborted(limited, signal);
   }
 
   /** How long the running call may still wait for a restart. */
@@ -62,8 +67,12 @@ export class SerialQueue {
       }
       if (nowMs + pauseMs < turn.deadlineMs) continue;
       this.#queued.delete(turn);
-      const message = "the call timed out while an earlier one of its lease waited for the server";
-      turn.reject(new LockdTimeoutError("timeout", message));
+      turn.reject?.(timedOutError());
     }
   };
+}
+
+function timedOutError(): LockdTimeoutError {
+  const message = "the call timed out while an earlier one of its lease waited for the server";
+  return new LockdTimeoutError("timeout", message);
 }
