@@ -29,7 +29,7 @@ export interface OpenSession {
   readonly rollbackOnDispose: boolean;
   /** True if its changes may be incomplete until its holder commits them. */
   readonly needsOwnCommit: boolean;
-  /** Absent in a session of 0.6.0 or before. The list grows as more sessions join. */
+  /** Absent in a session of 0.6.0 or before. The list changes as more sessions join. */
   joinSessions?(inTransaction: readonly OpenSession[]): void;
   /** Its server is about to shut down. */
   drain(): Promise<void>;
@@ -159,7 +159,11 @@ export class ClientBase<Shared extends ClientShared = ClientShared> {
     const { shared } = this;
     const { leaseId, fencingToken, txnId } = session;
     const inTransaction = shared.sessionsByTxn.get(txnId) ?? [];
-    inTransaction.push(session);
+    // Each call by a lease's ids makes a session. An ended one matters only if it has committed.
+    const spare = inTransaction.findIndex(
+      ({ lease }) => lease.over && !(lease.dirty && lease.isCommitted),
+    );
+    inTransaction[spare === -1 ? inTransaction.length : spare] = session;
     if (txnId !== "") shared.sessionsByTxn.set(txnId, inTransaction);
     session.joinSessions?.(inTransaction);
     shared.sessions.add(session);

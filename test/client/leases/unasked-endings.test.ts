@@ -1,8 +1,9 @@
 /** What a server's drain and a closing client may decide for a holder. */
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { LeaseLostError, ServerDrainingError } from "../../../src/api/errors.ts";
+import { internalsOf } from "../../../src/client/client.ts";
 import type { LeaseSession } from "../../../src/client/types.ts";
-import { startConsumers } from "../../../src/index.ts";
+import { startConsumers, updateState } from "../../../src/index.ts";
 import { until } from "../../support/until.ts";
 import { leaseRequired, lostResponse, request, sessionFixture } from "./session-fixture.ts";
 
@@ -177,6 +178,16 @@ it("rollbackOnDispose as an option gets a warning, because it has no effect", as
   const options = { ttlMs: 1_000, rollbackOnDispose: true };
   await fixture().client.acquire("anna", options);
   expect(String(emit.mock.calls)).toContain("set this property on the lease itself");
+});
+
+it("a long lease does not retain the sessions of calls by its ids", async () => {
+  const { client } = fixture();
+  const { sessionsByTxn } = internalsOf(client, "test").shared;
+  const lease = await client.acquire("anna");
+  for (let round = 0; round < 10; round += 1) await updateState(client, lease, String(round));
+  expect(sessionsByTxn.get(lease.txnId)?.length).toBe(2);
+  await lease.release();
+  expect(sessionsByTxn.size).toBe(0);
 });
 
 describe("a rollback after a commit", () => {
