@@ -1,6 +1,11 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
-import { editDocument, mutationArgs, mutationWords } from "../features/query/cli/mutations.ts";
+import {
+  editDocument,
+  mutationArgs,
+  mutationWords,
+  noteMistakes,
+} from "../features/query/cli/mutations.ts";
 
 export default class Edit extends BaseCommand {
   static override summary = "Change parts of a JSON file, without any store or server";
@@ -26,6 +31,8 @@ export default class Edit extends BaseCommand {
 
   override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Edit);
-    await editDocument(flags.file, mutationWords(argv as string[], "allow").mutations, flags.data);
+    const input = mutationWords(argv as string[], "allow");
+    await editDocument(flags.file, input.mutations, flags.data);
+    noteMistakes(input);
   }
 }

@@ -2,7 +2,12 @@ import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/f
 import { LeaseCommand } from "../cli/lease/lease-command.ts";
 import { casInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, mutationArgs, readMutations } from "../features/query/cli/mutations.ts";
+import {
+  changeLocal,
+  mutationArgs,
+  noteMistakes,
+  readMutations,
+} from "../features/query/cli/mutations.ts";
 
 export default class Mutate extends LeaseCommand {
   static override summary = "Change parts of a state you hold";
@@ -38,6 +43,7 @@ export default class Mutate extends LeaseCommand {
         ? changeLocal(lockd, { ...input, lease, cas, fetchedCas: true }, this.call)
         : lockd.mutate({ ...lease, ...cas, mutations: input.expressions }, this.call),
     );
+    noteMistakes(input);
     await writeChange(flags, result);
   }
 }

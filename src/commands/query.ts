@@ -27,7 +27,7 @@ export default class Query extends MultiIslandCommand {
 
   override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Query);
-    const { request, documents, rowsMax, wantsAll } = queryInput(flags, argv);
+    const { request, documents, rowsMax, wantsAll, warnings } = queryInput(flags, argv);
     const call = this.interruptibleCall();
     const { file, directory, rows } = flags;
     const type = flags.output === "text" && !flags.json ? "text" : "json";
@@ -39,7 +39,7 @@ export default class Query extends MultiIslandCommand {
       if (documents) await writeRows(pages.documents(), { file, directory, rows });
       else await printKeys(pages, { type, file });
       const asMeta = flags["print-meta"];
-      noteEnd(pages.end, { asMeta, wantsAll });
+      noteEnd(pages.end, { asMeta, wantsAll }, warnings);
       // With --print-meta, stderr is JSON.
       if (asMeta || request.cursor !== undefined) return;
       const odd = await oddTimeNote(lockd.queries, request, call, pages.rows > 0);

@@ -2,7 +2,12 @@ import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputFlag } from "../cli/f
 import { LeaseCommand } from "../cli/lease/lease-command.ts";
 import { casInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, mutationArgs, readMutations } from "../features/query/cli/mutations.ts";
+import {
+  changeLocal,
+  mutationArgs,
+  noteMistakes,
+  readMutations,
+} from "../features/query/cli/mutations.ts";
 
 export default class SetState extends LeaseCommand {
   static override summary = "Change parts of a state you hold, applying the mutations locally";
@@ -27,13 +32,14 @@ export default class SetState extends LeaseCommand {
 
   override async run(): Promise<void> {
     const { flags, argv } = await this.parse(SetState);
-    const { mutations } = await readMutations(argv, flags, "allow");
+    const input = await readMutations(argv, flags, "allow");
     const { lockd, lease, stage } = await this.connectAsWriter(flags);
     const fetchedCas = flags["no-cas"] !== true;
     const cas = fetchedCas ? casInput(flags) : {};
     const result = await stage(() =>
-      changeLocal(lockd, { lease, mutations, cas, fetchedCas }, this.call),
+      changeLocal(lockd, { ...input, lease, cas, fetchedCas }, this.call),
     );
+    noteMistakes(input);
     await writeChange(flags, result);
   }
 }

@@ -38,6 +38,19 @@ describe.concurrent("mutate and set", () => {
     );
   });
 
+  test.each([["mutate"], ["set"], ["edit", "-d", "{}"]])(
+    "%s warns once of a kind of mistake, and not beside a refusal",
+    async (...command) => {
+      const env = await sandbox.acquire([`mistaken-${command[0]}`]);
+      expect(await sandbox.run([...command, "/n=1", "/a+=5", "/b+=5"], { env })).toMatchObject({
+        code: 0,
+        stderr: expect.stringMatching(/^warning: ".\+" is read as the name of a field; .*\n$/),
+      });
+      const refused = await sandbox.run([...command, "/n=1", "/n=+-5", "--json"], { env });
+      expect([refused.code, JSON.parse(refused.stderr).error]).toEqual([12, "invalid_body"]);
+    },
+  );
+
   test("local: files, conditions, and none with --no-cas", async () => {
     const env = await sandbox.acquire(["local"]);
     const run = (words: string[]) => sandbox.run(words, { env });

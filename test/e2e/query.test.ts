@@ -39,6 +39,18 @@ describe.concurrent("query", () => {
     expect((await run("client", "query", "", "-o", "text")).stdout).toBe("a-b\na/b\nc\nz\n");
   });
 
+  test("a likely mistake gets a warning, which keeps the stderr of --print-meta JSON", async () => {
+    const words = ["query", "or.eq{f=/n,v=1},or.eq{f=/n,v=2}", "or.eq{f=/n,v=2},or.eq{f=/n,v=3}"];
+    expect(await run(...words)).toMatchObject({
+      code: 0,
+      stdout: '["a-b","a/b","c"]\n',
+      stderr: expect.stringMatching(/^warning: the or\. clauses of all selectors .*\n$/),
+    });
+    expect(JSON.parse((await run(...words, "--print-meta")).stderr).warnings).toHaveLength(1);
+    const advised = words.map((word, at) => word.replaceAll("or.", `and.${at - 1}.or.`));
+    expect(await run(...advised)).toMatchObject({ stdout: '["a/b"]\n', stderr: "" });
+  });
+
   test("documents, rows, and the cursor of the next page", async () => {
     const first = await run("query", "", "-d", "--limit", "2", "--print-meta");
     expect(first.stdout).toBe('{"status":"open","n":1}\n{"status":"open","n":2}\n');

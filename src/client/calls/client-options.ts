@@ -1,4 +1,6 @@
 /** Validates the options of a client and fills in their defaults. */
+
+import { escapeControls } from "../../api/control-characters.ts";
 import { LockdConfigError } from "../../api/errors.ts";
 import type { CommonOptions, Complete } from "../../platform/client-ports.ts";
 import { type TraceContextSource, usesOpenTelemetry } from "../../platform/trace-context.ts";
@@ -60,7 +62,7 @@ export type ResolvedSessionOptions = Complete<SessionOptions> &
     mutator?: Mutator | undefined;
   };
 
-const silentLogger: ClientLogger = { debug() {}, warn() {} };
+export const silentLogger: ClientLogger = { debug() {}, warn() {} };
 
 /** @throws LockdConfigError for values that make no sense */
 export function resolveSessionOptions(
@@ -105,6 +107,17 @@ export function isFirstWarning(
   if (warned.has(subject)) return false;
   warnedSubjects.set(options, warned.add(subject));
   return true;
+}
+
+/** Warns of likely mistakes in a mutation or a selector, once for each client and kind. */
+export function warnOfMistakes(
+  options: { readonly logger: ClientLogger },
+  mistakes: ReadonlyMap<string, string>,
+): void {
+  for (const [kind, warning] of mistakes) {
+    if (!isFirstWarning(options, `lql ${kind}`)) continue;
+    warnProgram(options.logger, "client.lql.likely_mistake", escapeControls(warning));
+  }
 }
 
 /** The normal form of a namespace. @throws LockdConfigError */

@@ -17,12 +17,17 @@ export interface Mutator {
    * For a mutation on the server: one expression in each element, as the protocol requires.
    * @throws LqlSyntaxError, LockdConfigError when there is no expression
    */
-  expressions(text: MutationText): readonly string[];
+  expressions(text: MutationText): Parsed & { readonly expressions: readonly string[] };
   /**
    * For a mutation in this process, whose values may come from files.
    * @throws as `expressions`; LockdConfigError for a relative path without `baseDir`
    */
-  local(text: MutationText, files: MutationFiles): LocalMutation;
+  local(text: MutationText, files: MutationFiles): Parsed & { readonly mutate: LocalMutation };
+}
+
+interface Parsed {
+  /** Warnings by their kind, for a mutation that succeeds. */
+  readonly mistakes: ReadonlyMap<string, string>;
 }
 
 /** Where the values of files come from. By default they are read from this machine. */

@@ -14,6 +14,7 @@ import { copyOfBody } from "../arguments/copies.ts";
 import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "../calls/body-input.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { BodyInput, Call } from "../calls/call-types.ts";
+import { warnOfMistakes } from "../calls/client-options.ts";
 import type { Mutator } from "../calls/mutator.ts";
 import { Snapshot } from "../calls/once-body.ts";
 import { asUnknown, isUnsent, mayHaveTakenEffect, unknownIfAborted } from "../calls/outcome.ts";
@@ -168,11 +169,16 @@ export class StateCalls implements StateAccess {
 
   async mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult> {
     const { lease } = this;
-    const mutations = mutatorOf(lease).expressions(lql);
+    const { expressions: mutations, mistakes } = mutatorOf(lease).expressions(lql);
     return await lease.change("mutate", o, async () => {
       const { queryHidden, ...cas } = callOptions(o);
       const request = { ...lease.address(), ...conditions(cas, lease), mutations, queryHidden };
-      return recordStaged(lease, await lease.lockd.mutate(request, lease.transportOptions(o)));
+      const staged = recordStaged(
+        lease,
+        await lease.lockd.mutate(request, lease.transportOptions(o)),
+      );
+      warnOfMistakes(lease.options, mistakes);
+      return staged;
     });
   }
 
@@ -182,7 +188,7 @@ export class StateCalls implements StateAccess {
   ): Promise<UpdateResult> {
     const { lease } = this;
     const { baseDir, openFile, useFetchedCas = true, queryHidden, ...cas } = callOptions(o);
-    const mutate = mutatorOf(lease).local(lql, { baseDir, openFile });
+    const { mutate, mistakes } = mutatorOf(lease).local(lql, { baseDir, openFile });
     return await lease.change("mutate", o, async () => {
       const target = {
         lease: lease.address(),
@@ -193,7 +199,12 @@ export class StateCalls implements StateAccess {
           return conditions(cas, useFetchedCas ? fetched : {});
         },
       };
-      return recordStaged(lease, await mutate(lease.lockd, target, lease.transportOptions(o)));
+      const staged = recordStaged(
+        lease,
+        await mutate(lease.lockd, target, lease.transportOptions(o)),
+      );
+      warnOfMistakes(lease.options, mistakes);
+      return staged;
     });
   }
 

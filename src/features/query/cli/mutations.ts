@@ -7,7 +7,7 @@ import { emptyInput, UsageError, unreadableFile } from "../../../api/usage-error
 import { optionalArg } from "../../../cli/flags.ts";
 import { commandInput, isJsonText } from "../../../cli/input/input.ts";
 import { fileText } from "../../../cli/input/input-text.ts";
-import { note, prettyJson, writeTo } from "../../../cli/output/output.ts";
+import { note, noteOnce, prettyJson, writeTo } from "../../../cli/output/output.ts";
 import { shellLine } from "../../../cli/output/suggestions.ts";
 import { compactInput } from "../../../cli/state/state-format.ts";
 import { readAll } from "../../../platform/bytes/chunks.ts";
@@ -68,7 +68,13 @@ export function mutationWords(
   return {
     expressions: inputs.flatMap(({ expressions }) => expressions),
     mutations: inputs.flatMap(({ mutations }) => mutations),
+    mistakes: new Map(inputs.flatMap(({ mistakes }) => [...mistakes])),
   };
+}
+
+/** For mutations that were applied: a refusal has its own advice. */
+export function noteMistakes({ mistakes }: MutationInput): void {
+  for (const warning of mistakes.values()) noteOnce(warning, true);
 }
 
 /**

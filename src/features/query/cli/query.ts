@@ -4,12 +4,19 @@ import path from "node:path";
 import type { DocumentRow, NamespaceConfig, QueryEnd, QueryRequest } from "../../../api/queries.ts";
 import { UsageError } from "../../../api/usage-error.ts";
 import { allIslandsFlag, Flags, keyFlags, type ParsedFlags } from "../../../cli/flags.ts";
-import { type FormatFlags, note, writeResult, writeTo } from "../../../cli/output/output.ts";
+import {
+  type FormatFlags,
+  note,
+  noteOnce,
+  writeResult,
+  writeTo,
+} from "../../../cli/output/output.ts";
 import { asLines, escapedJson } from "../../../cli/output/plain-text.ts";
 import { keepText } from "../../../cli/queue/queue-output.ts";
 import { replaceFile, writing } from "../../../platform/files/replace-file.ts";
 import { firstGiven, parseWhole } from "../../../platform/values.ts";
 import type { QueryPages } from "../client/query-pages.ts";
+import { likelyMistakes } from "../lql/likely-mistakes.ts";
 import { parseSelector } from "../lql/selector/parse-selector.ts";
 
 const rowsDefault = 100;
@@ -83,8 +90,9 @@ export function queryInput(flags: ParsedFlags<typeof queryFlags>, selectors: rea
     engine: firstGiven(flags.engine),
     refresh: firstGiven(flags.refresh),
   };
+  const warnings = [...likelyMistakes({ selector: request.selector, texts: selectors }).values()];
   // A user who sets a small limit expects more rows, and needs no note about them.
-  return { request, documents, rowsMax, wantsAll: isSaved || rowsMax >= rowsDefault };
+  return { request, documents, rowsMax, wantsAll: isSaved || rowsMax >= rowsDefault, warnings };
 }
 
 /** Writes the keys as one JSON array, or one a line. */
@@ -97,16 +105,19 @@ export async function printKeys(
   await writeTo(output.file, text);
 }
 
-/** Says on stderr what the result lacks, or prints the JSON of `--print-meta` there. */
+/** Says on stderr what may be wrong with the result, or prints the JSON of `--print-meta`. */
 export function noteEnd(
   end: QueryEnd | undefined,
   { asMeta, wantsAll }: { readonly asMeta: boolean; readonly wantsAll: boolean },
+  warnings: readonly string[] = [],
 ): void {
   const { cursor, indexSeq, metadata = {} } = end ?? {};
   if (asMeta) {
-    note(JSON.stringify({ cursor, index_seq: indexSeq, metadata }));
+    const meta = { cursor, index_seq: indexSeq, metadata };
+    note(JSON.stringify(warnings.length === 0 ? meta : { ...meta, warnings }));
     return;
   }
+  for (const warning of warnings) noteOnce(warning, true);
   if (wantsAll && cursor !== undefined) note("there are more; see --all, --limit and --cursor");
   noteOfDamage(metadata);
 }

@@ -1,11 +1,16 @@
 import { jsonBody, plainJsonBytes } from "../../../client/calls/body-input.ts";
 import type { OnceBody } from "../../../client/calls/call-types.ts";
+import { silentLogger, warnOfMistakes } from "../../../client/calls/client-options.ts";
 import { utf8Text } from "../../../platform/bytes/buffers.ts";
+import { likelyMistakes } from "../lql/likely-mistakes.ts";
 import { applyToBytes } from "../lql/mutation/apply-mutations.ts";
-import { parseMutations } from "../lql/mutation/parse-mutations.ts";
+import { parseAsWritten } from "../lql/mutation/parse-mutations.ts";
 
 /** What a document can be made from: a state, a row of a query, JSON as bytes or text, a value. */
 export type DocumentInput = OnceBody | { readonly doc: OnceBody } | Uint8Array | string | object;
+
+/** A document belongs to no client, so it warns once in a process. */
+const withoutClient = { logger: silentLogger };
 
 /**
  * A JSON object in memory, for editing a state before it is saved. A mutation changes only what it
@@ -43,10 +48,10 @@ export class Document {
 
   /** As {@link mutate}, with `NOW` standing for `date`. */
   mutateAt(date: Date, ...expressions: string[]): this {
-    const mutations = expressions.flatMap((text) =>
-      parseMutations(text, { now: date, files: "refuse" }),
-    );
+    const parsed = expressions.map((text) => parseAsWritten(text, { now: date, files: "refuse" }));
+    const mutations = parsed.flatMap((written) => written.mutations);
     this.#bytes = Buffer.from(applyToBytes(this.#bytes, mutations, { compact: true }));
+    for (const written of parsed) warnOfMistakes(withoutClient, likelyMistakes(written));
     return this;
   }
 

@@ -7,8 +7,9 @@ import { homedir } from "node:os";
 import { isAbsolute, join, resolve } from "node:path";
 import { LockdConfigError } from "../../../api/errors.ts";
 import type { Lockd, LockdCall, StateResult, UpdateResult } from "../../../api/lockd.ts";
-import type { MutationTarget, Mutator } from "../../../client/calls/mutator.ts";
+import type { LocalMutation, MutationTarget, Mutator } from "../../../client/calls/mutator.ts";
 import { spoolBody } from "../../../platform/files/body-spool.ts";
+import { likelyMistakes, type Mistakes } from "../lql/likely-mistakes.ts";
 import {
   applyMutations,
   type DocumentSource,
@@ -17,16 +18,17 @@ import {
 import type { OpenFile } from "../lql/mutation/file-value.ts";
 import { splitExpressions } from "../lql/mutation/lql-text.ts";
 import type { Mutation } from "../lql/mutation/mutation.ts";
-import { parseMutations } from "../lql/mutation/parse-mutations.ts";
+import { parseAsWritten } from "../lql/mutation/parse-mutations.ts";
 
 /** What `mutate` and `mutateLocal` of the library's sessions use. */
 export const lqlMutator: Mutator = {
-  expressions: (lql) => mutationInput(lql, "refuse").expressions,
+  expressions: (lql) => mutationInput(lql, "refuse"),
   local(lql, { baseDir, openFile }) {
-    const parsed = mutationInput(lql, "allow").mutations;
+    const { mutations: parsed, mistakes } = mutationInput(lql, "allow");
     const mutations = openFile === undefined ? withAbsoluteFiles(parsed, baseDir) : parsed;
-    return (lockd, target, call) =>
+    const mutate: LocalMutation = (lockd, target, call) =>
       mutateLocal(lockd, { ...target, mutations, openFile: openFile ?? openLocalFile }, call);
+    return { mutate, mistakes };
   },
 };
 
@@ -71,6 +73,7 @@ export interface MutationInput {
   /** One expression per element, as the protocol requires. */
   readonly expressions: readonly string[];
   readonly mutations: readonly Mutation[];
+  readonly mistakes: Mistakes;
 }
 
 /**
@@ -81,7 +84,8 @@ export function mutationInput(
   lql: string | readonly string[],
   files: "refuse" | "allow",
 ): MutationInput {
-  const mutations = parseMutations(lql, { now: new Date(), files });
+  const written = parseAsWritten(lql, { now: new Date(), files });
+  const { mutations } = written;
   if (mutations.length === 0) {
     throw new LockdConfigError("invalid_option", 'no mutation given; write for example "/count++"');
   }
@@ -89,7 +93,7 @@ export function mutationInput(
     typeof lql === "string"
       ? splitExpressions({ text: lql, at: 0 }).map(({ text }) => text)
       : lql.map((text) => text.trim()).filter((text) => text !== "");
-  return { expressions, mutations };
+  return { expressions, mutations, mistakes: likelyMistakes(written) };
 }
 
 /**

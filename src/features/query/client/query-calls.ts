@@ -11,6 +11,7 @@ import type {
 import { copyOfTree } from "../../../client/arguments/copies.ts";
 import { callOptions, transportOptions } from "../../../client/calls/call-options.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
+import { warnOfMistakes } from "../../../client/calls/client-options.ts";
 import { ReadOnceBody } from "../../../client/calls/once-body.ts";
 import { withoutEmpty } from "../../../client/calls/results.ts";
 import {
@@ -22,6 +23,7 @@ import {
 } from "../../../client/calls/signatures.ts";
 import { secondsOrNone } from "../../../client/queue/queue-admin.ts";
 import { QueueCalls } from "../../../client/queue/queue-calls.ts";
+import { likelyMistakes } from "../lql/likely-mistakes.ts";
 import { parseSelector } from "../lql/selector/parse-selector.ts";
 import type {
   DocumentRows,
@@ -122,6 +124,8 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
       throw new LockdConfigError("invalid_option", "give lql or selector, not both");
     }
     const parsed = lql === undefined ? copyOfTree(selector) : parseSelector(lql);
+    const texts = lql === undefined ? [] : [lql];
+    warnOfMistakes(this.options, likelyMistakes({ selector: parsed, texts }));
     return {
       namespace,
       selector: parsed,

@@ -92,6 +92,11 @@ export function indexOfName(name: string): number | undefined {
   return Number.isSafeInteger(index) ? index : undefined;
 }
 
+/** True for a name that is meant as a place in an array: a number, or JSON Pointer's `-`. */
+export function isPosition(segment: PathSegment | undefined): boolean {
+  return segment?.kind === "name" && /^(-|-?\d+)$/.test(segment.name);
+}
+
 /** True when the path may yield more than one value. */
 export function hasWildcard(path: Path): boolean {
   return path.some((segment) => segment.kind !== "name");

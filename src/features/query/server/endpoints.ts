@@ -19,6 +19,7 @@ import { collectLongText } from "../../../server/http/request-body.ts";
 import { lentChunks } from "../../../server/http/response-streams.ts";
 import { checkOutline } from "../../../server/json-outline.ts";
 import { checkLimits } from "../../../server/request-json.ts";
+import { selectorExample, shown, startsAddress } from "../lql/selector/selector.ts";
 import { selectorOfParameters } from "../lql/selector/selector-parameters.ts";
 import { parseKeepingDigits } from "../platform/json/parse-keeping-digits.ts";
 
@@ -119,7 +120,7 @@ async function readQuery(exchange: Exchange) {
   exchange.permit([{ access: "read", namespace }]);
   const request: QueryRequest = {
     namespace,
-    selector: selectorOf(query, body.selector),
+    selector: selectorOf(query, body.members),
     limit: limitOf(query.get("limit")) ?? body.limit,
     cursor: nonBlank(query.get("cursor")) ?? body.cursor,
     fields: fieldsOf(query.get("fields")) ?? body.fields,
@@ -133,13 +134,13 @@ async function readQuery(exchange: Exchange) {
 
 function bodyOf(text: string) {
   const parsed = text.trim() === "" ? {} : objectOf(text);
-  const { namespace, cursor, limit, selector, fields, return: mode } = parsed;
+  const { namespace, cursor, limit, fields, return: mode } = parsed;
   return {
     namespace: textOf("namespace", namespace),
     cursor: textOf("cursor", cursor),
     limit: integerOf("limit", limit),
     returnMode: parseReturnMode(textOf("return", mode)),
-    selector: selector ?? undefined,
+    members: parsed,
     fields: fields ?? undefined,
   };
 }
@@ -170,7 +171,7 @@ function integerOf(name: string, value: unknown): number | undefined {
 }
 
 /** The `selector` parameter, else the body's selector, else one built from other parameters. */
-function selectorOf(query: Query, selector: unknown): unknown {
+function selectorOf(query: Query, body: Readonly<Record<string, unknown>>): unknown {
   const parameter = nonBlank(query.get("selector"));
   if (parameter !== undefined) {
     checkOutline(Buffer.from(parameter), { code: "invalid_selector", valuesMax: queryValuesMax });
@@ -178,12 +179,26 @@ function selectorOf(query: Query, selector: unknown): unknown {
       return parseKeepingDigits(parameter);
     } catch (cause) {
       if (!(cause instanceof SyntaxError)) throw cause;
-      const form = '{"eq":{"field":"/status","value":"open"}}';
-      const detail = `the selector parameter is not the JSON form of a selector: ${form}`;
-      throw failure("invalid_selector", detail, { cause });
+      const problem = "the selector parameter is not the JSON form of a selector";
+      throw failure("invalid_selector", `${problem}: ${selectorExample}`, { cause });
     }
   }
-  return isEmpty(selector) ? selectorOfParameters(query.pairs) : selector;
+  const selector = isEmpty(body.selector) ? selectorOfParameters(query.pairs) : body.selector;
+  if (!isEmpty(selector)) return selector;
+  const [ignored] = [...query.pairs, ...Object.entries(body)].find(isCondition) ?? [];
+  if (ignored === undefined) return selector;
+  throw failure(
+    "invalid_selector",
+    `a query has no field or parameter ${shown(ignored)}, and would find every key; send ` +
+      `{"selector":${selectorExample}} or ?eq.field=/status&eq.value=open`,
+  );
+}
+
+/** True for an unknown field or parameter that was meant to select. Others are ignored. */
+function isCondition([name, value]: readonly [string, unknown]): boolean {
+  if (name.startsWith("/")) return true;
+  const isBlank = typeof value === "string" ? value.trim() === "" : isEmpty(value);
+  return !isBlank && (startsAddress(name) || /^(lql|q|query|where|filter|selectors?)$/i.test(name));
 }
 
 function isEmpty(selector: unknown): boolean {

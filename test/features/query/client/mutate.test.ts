@@ -2,8 +2,9 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterAll, describe, expect, it } from "vitest";
+import { afterAll, describe, expect, it, vi } from "vitest";
 import { ConflictError, LqlSyntaxError } from "../../../../src/api/errors.ts";
+import type { ClientLogger } from "../../../../src/client/calls/client-options.ts";
 import { mutate } from "../../../../src/client/free-functions.ts";
 import { Document } from "../../../../src/features/query/client/document.ts";
 import { lostResponse, request, sessionFixture } from "../../../client/leases/session-fixture.ts";
@@ -25,6 +26,46 @@ function file(name: string, content: string | Uint8Array): string {
   writeFileSync(full, content);
   return full;
 }
+
+describe("likely mistakes", () => {
+  function warned() {
+    const messages: unknown[] = [];
+    const logger: ClientLogger = {
+      debug() {},
+      warn: (_, fields) => messages.push(fields?.message),
+    };
+    return { messages, ...sessionFixture({ logger }) };
+  }
+
+  it.each(["mutate", "mutateLocal"] as const)("%s warns once for each kind", async (method) => {
+    const { client, messages } = warned();
+    const session = await client.acquire(request);
+    await session[method]("/n=1");
+    await expect(session[method]("/n=+-5")).rejects.toThrow("not an amount");
+    expect(messages).toEqual([]);
+    for (const lql of ["/n+=5", "/m+=5", "/new\u001b=+-5"]) await session[method](lql);
+    expect(messages).toEqual([
+      expect.stringContaining('"n+" is read as the name of a field'),
+      expect.stringContaining('/new\\u001b is set to the text "+-5"'),
+    ]);
+  });
+
+  it("queries warn once for each kind", async () => {
+    const { client, messages } = warned();
+    await client.query({ lql: '/quoted="null"' });
+    for (const lql of ["/a=null", "/b=null", "/c!=null"]) await client.query({ lql });
+    await Array.fromAsync(client.queryAll({ selector: { or: [] } }));
+    expect(messages).toEqual(
+      [/^\/a /, /^\/c /, /empty "or"/].map((one) => expect.stringMatching(one)),
+    );
+  });
+
+  it("documents warn once in a process", () => {
+    using emitted = vi.spyOn(process, "emitWarning");
+    for (const lql of ["/'a'=1", "/'b'=1"]) new Document().mutate(lql);
+    expect(emitted.mock.calls).toEqual([[expect.stringContaining("no quotes"), "LockdWarning"]]);
+  });
+});
 
 describe("session.mutate", () => {
   it("sends one expression each, with the conditions of the session", async () => {

@@ -34,12 +34,18 @@ describe("selector JSON", () => {
     [{ not: {} }],
     [{ exists: "" }],
     [{ and: [{}, null], or: [{}] }],
-    [{ unknown: 5 }],
+    [{ unknown: 5, and: [] }],
+    [{ unknown: undefined }],
   ])("%j matches everything", (json) => {
     expect(checkSelector(json).root).toEqual({ kind: "all" });
   });
 
   test.each<[unknown, RegExp]>([
+    [{ status: "done" }, /"status" is not one of and, or, not, eq, .*; write for example \{"eq"/],
+    [{ deleted_at: null }, /"deleted_at" is not one of/],
+    [{ status: "done", eq: undefined }, /"status" is not one of/],
+    [{ and: [eq("/a", 1), { lt: { field: "/n", value: 5 } }] }, /and\[1\]: "lt" is not one of/],
+    [{ not: { status: "open" } }, /not: "status" is not one of/],
     [5, /a selector is an object/],
     ["/a=1", /a selector is an object/],
     [[], /a selector is an object/],

@@ -51,9 +51,9 @@ const examples: readonly (readonly [string, unknown])[] = [
 const moreForms: readonly (readonly [string, unknown])[] = [
   ["EQ{F=/a,V=1}", eq("/a", "1")],
   ["Not.NOT.Exists{/a}", { not: { not: { exists: "/a" } } }],
-  ["/a=1.0", eq("/a", "1")],
-  ["/a=1e3", eq("/a", "1000")],
-  ["/a=-0", eq("/a", "0")],
+  ["/a=1.0", eq("/a", "1.0")],
+  ["/a=1e3", eq("/a", "1e3")],
+  ["/a=-0", eq("/a", "-0")],
   ["/a=TRUE", eq("/a", "true")],
   ['/a="TRUE"', eq("/a", "TRUE")],
   ['/a="1.0"', eq("/a", "1.0")],

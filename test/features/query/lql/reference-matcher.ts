@@ -160,7 +160,9 @@ function satisfies(clause: Clause, value: unknown, nowMs: number): boolean {
     if (text === undefined) return false;
     const fold = (word: string): string =>
       clause.ignoreCase ? [...word].map((letter) => letter.toLowerCase()).join("") : word;
-    return (clause.any ?? [clause.value ?? ""]).some((needle) =>
+    const needles = clause.any ?? [clause.value ?? ""];
+    if (needles.some((needle) => isSame(value, needle, false))) return true;
+    return needles.some((needle) =>
       clause.kind === "contains"
         ? fold(text).includes(fold(needle))
         : fold(text).startsWith(fold(needle)),

@@ -92,12 +92,30 @@ describe("keys", () => {
     const done = { selector: { eq: { field: "/status", value: "done" } } };
     expect(await keysOf("?eq.field=/status&eq.value=open", done)).toEqual(["b"]);
     expect(await keysOf(`?selector=${selector}`, done)).toEqual(found);
-    expect(await keysOf("?/status=open")).toEqual(["a", "b", "c/d"]);
     for (const bad of ["/status=open", "{", "[1]", '"x"', '{"eq":{"field":"x"}}']) {
       const search = `?selector=${encodeURIComponent(bad)}`;
       expect(await keysOf(search)).toBe("400 invalid_selector");
     }
     expect(await keysOf("?eq.field=/a&eq.field=/b")).toBe("400 invalid_selector");
+  });
+
+  test.each<[string, unknown]>([
+    ["?/status=open", undefined],
+    ["?%2Fn%3E5", undefined],
+    ["?lql=/status=open", undefined],
+    ["?return=documents", { lql: "/status=open" }],
+    ["", JSON.parse(open)],
+    ["", { selector: {}, where: { status: "open" } }],
+    ["", { Selector: JSON.parse(open) }],
+    ["", { selector: { status: "open" } }],
+  ])("a condition that would be ignored is refused: %s %j", async (search, body) => {
+    expect(await keysOf(search, body)).toBe("400 invalid_selector");
+  });
+
+  test("other unknown fields and parameters are ignored, and so are empty conditions", async () => {
+    const body = { lql: "", selector: {}, filter: null, request_id: "7" };
+    expect(await keysOf("?_=17&selector=", body)).toEqual(["a", "b", "c/d"]);
+    expect(await keysOf("", { selector: JSON.parse(open), lql: "/n=1" })).toEqual(["a", "c/d"]);
   });
 
   test("numbers of a selector keep their digits", async () => {

@@ -104,6 +104,9 @@ function compileText({ kind, ignoreCase, value, any }: TextClause): ClauseTest {
   const needles = ignoreCase ? written.map(foldCase) : written;
   const [first = ""] = needles;
   const long: LongTest = { kind, ignoreCase, needles };
+  // A number's text has no trailing zeros, but 19.90 must still find the number 19.90.
+  const numbers = written.flatMap((item) => canonicalNumber(item) ?? []);
+  const equalsOne = (number: NumberValue): boolean => numbers.includes(number.text() ?? "");
   if (kind === "prefix") {
     const term = termOfText(first);
     return {
@@ -111,7 +114,7 @@ function compileText({ kind, ignoreCase, value, any }: TextClause): ClauseTest {
         ? (string) => string.folded().startsWith(first)
         : (string) => string.startsWith(term),
       long,
-      number: (number) => number.text()?.startsWith(first) === true,
+      number: (number) => number.text()?.startsWith(first) === true || equalsOne(number),
       boolean: (boolean) => String(boolean).startsWith(first),
     };
   }
@@ -120,7 +123,7 @@ function compileText({ kind, ignoreCase, value, any }: TextClause): ClauseTest {
     string: ignoreCase ? (string) => within(string.folded()) : (string) => within(string.text()),
     long,
     // No folding needed: the only letter in a canonical number is a lower-case `e`.
-    number: (number) => within(number.text() ?? ""),
+    number: (number) => within(number.text() ?? "") || equalsOne(number),
     boolean: (boolean) => within(String(boolean)),
   };
 }

@@ -42,7 +42,7 @@ const depthMax = 10_000;
  * Applies mutations and streams the result as compact JSON. Untouched parts are copied byte for
  * byte, minus white space outside strings. Memory use does not depend on the document's size.
  *
- * @throws invalid_body if the document is not one JSON object or an increment hits a non-number;
+ * @throws invalid_body if the document is not one JSON object or a mutation does not fit it;
  * document_too_large if the result exceeds `bytesMax`
  */
 export async function* applyMutations(

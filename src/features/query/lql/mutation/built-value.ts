@@ -4,8 +4,9 @@
  * wherever the result no longer depends on the document's own bytes.
  */
 import { failure } from "../../../../api/errors.ts";
-import { indexOfName, type Path, type PathSegment, printPath } from "../path.ts";
-import { isIntegerText } from "./lql-text.ts";
+import { indexOfName, isPosition, type Path, type PathSegment, printPath } from "../path.ts";
+import { shown } from "../selector/selector.ts";
+import { amountAdvice, appendAdvice, isIntegerText } from "./lql-text.ts";
 import type { FileMode, Mutation } from "./mutation.ts";
 
 export interface FileValue {
@@ -87,6 +88,7 @@ function applyHere(edit: Edit, value: BuiltValue | undefined): BuiltValue | unde
     case "remove":
       return undefined;
     case "set":
+      if (edit.mayFail && isNumber(value)) checkReplacesNumber(edit);
       return mutation.json;
     case "file":
       return { file: mutation.file, mode: mutation.mode };
@@ -97,8 +99,27 @@ function applyHere(edit: Edit, value: BuiltValue | undefined): BuiltValue | unde
 
 function numberOf(edit: Edit, value: BuiltValue | undefined): string {
   if (value === undefined) return "0";
-  if (typeof value === "string" && /^[-\d]/.test(value)) return value;
+  if (isNumber(value)) return value;
   throw notANumber(edit);
+}
+
+function isNumber(value: BuiltValue | undefined): value is string {
+  return typeof value === "string" && /^[-\d]/.test(value);
+}
+
+/** For an edit that replaces a number. @throws invalid_body if it was meant to add to it */
+export function checkReplacesNumber({ mutation, path }: Edit): void {
+  if (mutation.kind !== "set" || mutation.malformedAmount === undefined) return;
+  const amount = shown(mutation.malformedAmount);
+  const problem = `${printPath(path)} is a number, and ${amount} is not an amount to add to it`;
+  throw failure("invalid_body", `${problem}; ${amountAdvice}`);
+}
+
+/** For an edit that replaces an array's elements. @throws invalid_body if it was meant to append */
+export function checkReplacesElements({ edit: { path }, at }: Cursor): void {
+  if (!isPosition(path[at])) return;
+  const problem = `${printPath(path.slice(0, at + 1))} is not an element of its array`;
+  throw failure("invalid_body", `${problem}; ${appendAdvice}`);
 }
 
 export function notANumber(edit: Edit): Error {
@@ -140,21 +161,31 @@ function put(members: Map<string, BuiltValue>, name: string, value: BuiltValue |
 /** Digits of the longest signed 64-bit integer, sign included. */
 const int64LengthMax = 20;
 
+/** Terms with more decimal places than this are added as plain doubles. */
+const roundedPlacesMax = 8;
+
 /** How near a sum must be to a whole number to be written as one. */
 const wholeTolerance = 1e-9;
 
 /**
  * The JSON text of the sum of two JSON numbers: precise for integers in 64 bits, else the sum of
- * doubles.
+ * doubles, rounded to the decimal places of the terms.
  * @throws invalid_body when the sum does not fit
  */
 function addNumbers(current: string, delta: string): string {
   if (isIntegerText(current) && isIntegerText(delta)) return integerSum(current, delta);
   const sum = Number(current) + Number(delta);
   if (!Number.isFinite(sum)) throw overflow(current, delta);
+  const places = Math.max(decimalPlaces(current), decimalPlaces(delta));
+  if (places <= roundedPlacesMax) return String(Number(sum.toFixed(places)));
   const whole = Math.round(sum);
   // Adding 0 turns -0 into 0.
   return String(Math.abs(sum - whole) <= wholeTolerance ? whole + 0 : sum);
+}
+
+function decimalPlaces(number: string): number {
+  const [, fraction = "", exponent = "0"] = /^-?\d+\.?(\d*)e?(.*)/i.exec(number) ?? [];
+  return Math.max(0, fraction.length - Number(exponent));
 }
 
 function integerSum(current: string, delta: string): string {
@@ -183,6 +214,8 @@ export interface Edit {
   readonly order: number;
   /** True if the path has no wildcards: it names one value and creates it when missing. */
   readonly literal: boolean;
+  /** True if a value of the document can make lockd refuse the edit. */
+  readonly mayFail: boolean;
 }
 
 /** An edit whose path is matched up to segment `at`; at the end of the path the edit applies. */

@@ -1,6 +1,6 @@
 /** Compiles mutations into an automaton whose states say which edits affect each value. */
 import { failure } from "../../../../api/errors.ts";
-import { hasWildcard, indexOfName, type Path, type PathSegment } from "../path.ts";
+import { hasWildcard, indexOfName, isPosition, type Path, type PathSegment } from "../path.ts";
 import {
   addSteps,
   type BuiltValue,
@@ -35,6 +35,10 @@ function isNotRepeated({ kind }: PathSegment, at: number, path: Path): boolean {
   return kind !== "descendants" || path[at - 1]?.kind !== "descendants";
 }
 
+function mayFail(mutation: Mutation): boolean {
+  return mutation.kind === "add" || "malformedAmount" in mutation || mutation.path.some(isPosition);
+}
+
 /** Mutations compiled for a single pass over a document. */
 export class CompiledMutations {
   readonly root: EditState;
@@ -51,7 +55,13 @@ export class CompiledMutations {
   constructor(mutations: readonly Mutation[]) {
     const cursors = mutations.flatMap((mutation, order) => {
       const path = mutation.path.filter(isNotRepeated);
-      const edit = { mutation, path, order, literal: !hasWildcard(path) };
+      const edit = {
+        mutation,
+        path,
+        order,
+        literal: !hasWildcard(path),
+        mayFail: mayFail(mutation),
+      };
       const positions: number[] = [];
       addSteps(positions, edit, 0);
       // The root itself is never a target.
@@ -134,8 +144,8 @@ export class EditState {
    * file); undefined when the value stays, though it may change inside.
    */
   readonly replacedAt: number | undefined;
-  /** True if an increment, the only edit that can fail, applies here or below. */
-  readonly hasAdd: boolean;
+  /** True if an edit that can fail applies here or below. */
+  readonly mayFail: boolean;
   /** The first increment of this value itself. */
   readonly addHere: Edit | undefined;
   /** Cursors of wildcard-free edits that create missing values below this one. */
@@ -156,19 +166,19 @@ export class EditState {
     const creators: Creator[] = [];
     let replacingEdit: Edit | undefined;
     let addHere: Edit | undefined;
-    let hasAdd = false;
+    let someMayFail = false;
     for (let cursor = 0; cursor < cursors.length; cursor += 1) {
       const { edit, at } = cursors[cursor] as Cursor;
       const isAdd = edit.mutation.kind === "add";
       const segment = edit.path[at];
-      hasAdd ||= isAdd;
+      someMayFail ||= edit.mayFail;
       if (segment === undefined && isAdd) addHere ??= edit;
       else if (segment === undefined) replacingEdit ??= edit;
       else if (edit.literal && edit.mutation.kind !== "remove" && segment.kind === "name") {
         creators.push({ cursor, index: indexOfName(segment.name) });
       }
     }
-    this.hasAdd = hasAdd;
+    this.mayFail = someMayFail;
     this.addHere = addHere;
     this.creators = creators;
     // The edit's other cursors point inside the replaced value, so they are cut off too.

@@ -1,6 +1,7 @@
 /** Lexical helpers for mutation expressions: quotes, braces, separators and values. */
 import { LqlSyntaxError } from "../../../../api/errors.ts";
 import { isJsonNumber } from "../../platform/json/decimal.ts";
+import { termNames } from "../selector/selector.ts";
 
 /** A substring of the caller's input, with its offset for error messages. */
 export interface Piece {
@@ -14,6 +15,12 @@ export function syntaxError(piece: Piece, problem: string, rightForm: string): L
   const message = `${problem} at ${piece.at} in "${shown}"; write ${rightForm}`;
   return new LqlSyntaxError(message, { position: piece.at });
 }
+
+export const amountAdvice = 'write +5, -5 or -0.50 to add, or quotes to set a text: /a="+-5"';
+
+export const appendAdvice =
+  "mutations cannot append, so write the whole array, with modify in a program or with " +
+  `lockd get | jq '.tags += ["c"]' | lockd update`;
 
 /** Expressions per request, counting each item of a block. All are held in memory. */
 export const mutationsMax = 10_000;
@@ -65,6 +72,10 @@ export function walkOutsideQuotes(
         const start = after(piece, offset);
         throw syntaxError(start, `a ${character} without its partner`, `/name="it's"`);
       }
+      if (swallowsExpression(text, offset, end)) {
+        const problem = `a ${character} that pairs with one in a later expression`;
+        throw syntaxError(after(piece, offset), problem, `each value in quotes: /name="O'Brien"`);
+      }
       offset = end;
       continue;
     }
@@ -89,6 +100,30 @@ export function closingQuote(text: string, from: number): number {
     else if (code === quote) return offset;
   }
   return -1;
+}
+
+/** Patterns for the ways in which a mutation or a clause begins. */
+export const prefixWords = "file|textfile|base64file|rm|remove|delete|del|time";
+export const clauseHead = String.raw`([\w.]+\.)?(${termNames.join("|")}) *\{`;
+const pathAndOperator = String.raw`/[^,\n]*?([=<>{]|\+\+|--(?!\w))`;
+
+const nextExpression = new RegExp(
+  String.raw`[,\n][^\S\n]*(${pathAndOperator}|(${prefixWords}): */(?!/)|${clauseHead})`,
+  "iy",
+);
+
+/**
+ * True if the quotes at `from` and `to` are apostrophes, or marks for inches, that belong to
+ * different expressions, as in `/a=O'Brien,/b=can't`.
+ */
+export function swallowsExpression(text: string, from: number, to: number): boolean {
+  const opensInWord = /([\p{L}\p{M}\d]'|\d")$/u.test(text.slice(Math.max(0, from - 2), from + 1));
+  if (!opensInWord && !/^'[\p{L}\d]/u.test(text.slice(to, to + 3))) return false;
+  for (const { index } of text.slice(from, to).matchAll(/[,\n]/g)) {
+    nextExpression.lastIndex = from + index;
+    if (nextExpression.test(text)) return true;
+  }
+  return false;
 }
 
 /**

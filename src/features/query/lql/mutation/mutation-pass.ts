@@ -25,6 +25,9 @@ import { ChunkedInput } from "../../platform/json/chunked-input.ts";
 import { decodeString } from "../../platform/json/decode-string.ts";
 import {
   type BuiltValue,
+  type Cursor,
+  checkReplacesElements,
+  checkReplacesNumber,
   createdMembers,
   notANumber,
   opaqueScalar,
@@ -59,6 +62,10 @@ interface OpenContainer {
 /** Lengths of arrays by the offset of their bracket. */
 export type ArrayLengths = ReadonlyMap<number, number>;
 
+function startsNumber(byte: number): boolean {
+  return byte === 0x2d || (byte >= 0x30 && byte <= 0x39);
+}
+
 export class MutationPass {
   readonly measured = new Map<number, number>();
   readonly #compiled: CompiledMutations;
@@ -91,7 +98,7 @@ export class MutationPass {
     if (lengths === undefined) this.#droppingAt = -1;
   }
 
-  /** @throws invalid_body if the document is not an object or an increment hits a non-number */
+  /** @throws invalid_body if the document is not an object or an edit does not fit its value */
   push(chunk: Uint8Array): void {
     this.#input.push(chunk);
   }
@@ -247,14 +254,19 @@ export class MutationPass {
     if (state.replacedAt !== undefined) {
       const isElement = this.#containers.at(-1)?.isObject === false;
       this.#replace(state.result(isElement).value, at);
-      return this.#inspect(state.upTo(state.replacedAt), byte, at);
+      const earlier = state.upTo(state.replacedAt);
+      // An earlier edit below a number has turned it into an object.
+      if (startsNumber(byte) && earlier.creators.length === 0 && this.#lengths !== undefined) {
+        checkReplacesNumber((state.cursors[state.replacedAt] as Cursor).edit);
+      }
+      return this.#inspect(earlier, byte, at);
     }
     return this.#changeInside(state, byte, at);
   }
 
-  /** Walks a value that is being replaced, only to raise the errors of earlier increments. */
+  /** Walks a value that is being replaced, only to raise the errors of earlier edits. */
   #inspect(state: EditState, byte: number, at: number): number {
-    return state.hasAdd ? this.#changeInside(state, byte, at) : this.#skip(at);
+    return state.mayFail ? this.#changeInside(state, byte, at) : this.#skip(at);
   }
 
   #changeInside(state: EditState, byte: number, at: number): number {
@@ -265,6 +277,9 @@ export class MutationPass {
     if (byte === openArray) {
       const conversionCursor = isMeasuring ? undefined : this.#conversionCursor(state, at);
       if (conversionCursor === undefined) return this.#open(false, state, at);
+      const next = this.#chunk[at + 1];
+      if (next === undefined) return needsMoreInput;
+      if (next !== closeArray) checkReplacesElements(state.cursors[conversionCursor] as Cursor);
       this.#compiled.spend(state.cursors.length);
       this.#replace(state.convertedValue(conversionCursor), at);
       return this.#inspect(state.upTo(conversionCursor), byte, at);
@@ -272,7 +287,7 @@ export class MutationPass {
     if (isMeasuring || (state.creators.length === 0 && state.addHere === undefined)) {
       return this.#skip(at);
     }
-    if (byte === 0x2d || (byte >= 0x30 && byte <= 0x39)) return this.#number(state, at);
+    if (startsNumber(byte)) return this.#number(state, at);
     this.#compiled.spend(state.cursors.length);
     this.#replace(replay(state.cursors, opaqueScalar).value, at);
     return this.#skip(at);

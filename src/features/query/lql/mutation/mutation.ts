@@ -6,7 +6,13 @@ export type FileMode = "auto" | "text" | "base64";
 /** One change to a document. Blocks such as `/a{/b=1,/c=2}` parse to one mutation per item. */
 export type Mutation =
   /** The value becomes the JSON scalar `json`. */
-  | { readonly kind: "set"; readonly path: Path; readonly json: string }
+  | {
+      readonly kind: "set";
+      readonly path: Path;
+      readonly json: string;
+      /** An unquoted text such as `+-5`, which must not replace a number. */
+      readonly malformedAmount?: string;
+    }
   /** The JSON number `delta` is added; a missing value counts as 0. */
   | { readonly kind: "add"; readonly path: Path; readonly delta: string }
   /** Removes a member, or sets an array element to null. A missing value is not an error. */
@@ -45,7 +51,7 @@ export function printMutation(mutation: Mutation): string {
     case "add":
       return printAdd(path, mutation.delta);
     case "set":
-      return `${path}=${printValue(mutation.json)}`;
+      return `${path}=${mutation.malformedAmount ?? printValue(mutation.json)}`;
   }
 }
 

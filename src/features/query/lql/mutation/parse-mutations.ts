@@ -7,6 +7,7 @@ import {
   isFiniteNumber,
   mutationsMax,
   type Piece,
+  prefixWords,
   splitExpressions,
   syntaxError,
   tooMuch,
@@ -42,10 +43,17 @@ export interface ParseMutationsOptions {
   readonly files: "refuse" | "allow";
 }
 
+/** Mutations, and for each the text after its `=`, or undefined if it has none. */
+export interface WrittenMutations {
+  readonly mutations: readonly Mutation[];
+  readonly values: readonly (string | undefined)[];
+}
+
 interface Context extends ParseMutationsOptions {
   readonly parent: Path;
   readonly depth: number;
   readonly found: Mutation[];
+  readonly values: (string | undefined)[];
   /** Segments so far: of all paths, and of those with wildcards. */
   readonly segments: { all: number; wild: number };
   readonly nested: { length: number };
@@ -60,7 +68,7 @@ const prefixes: Readonly<Record<string, Prefix>> = {
   base64file: "base64",
   time: "time",
 };
-const prefixWord = /^(file|textfile|base64file|rm|remove|delete|del|time):\s*/i;
+const prefixWord = new RegExp(String.raw`^(${prefixWords}):\s*`, "i");
 
 /**
  * Parses mutation expressions, in the order in which they apply. A string may hold several,
@@ -74,11 +82,17 @@ export function parseMutations(
   source: string | readonly string[],
   options: ParseMutationsOptions,
 ): Mutation[] {
+  return parseAsWritten(source, options).mutations;
+}
+
+/** As {@link parseMutations}, and also returns how the values were written. */
+export function parseAsWritten(source: string | readonly string[], options: ParseMutationsOptions) {
   const context: Context = {
     ...options,
     parent: [],
     depth: 0,
     found: [],
+    values: [],
     segments: { all: 0, wild: 0 },
     nested: { length: 0 },
   };
@@ -87,7 +101,7 @@ export function parseMutations(
   } else {
     for (const [index, text] of source.entries()) parseElement(text, index, context);
   }
-  return context.found;
+  return { mutations: context.found, values: context.values } satisfies WrittenMutations;
 }
 
 function parseElement(text: string, index: number, context: Context): void {
@@ -117,6 +131,7 @@ function parseOne(piece: Piece, context: Context): void {
   const mutation = simpleMutation(body, equals, prefix, context);
   checkSize(mutation.path, context);
   context.found.push(mutation);
+  context.values.push(equals === -1 ? undefined : body.text.slice(equals + 1).trim());
 }
 
 function checkSize(path: Path, { found, segments }: Context): void {
@@ -208,8 +223,13 @@ function simpleMutation(
     if (Number(delta) === 0) throw syntaxError(value, "adding zero changes nothing", "/n=+1");
     return { kind: "add", path, delta };
   }
-  return { kind: "set", path, json: inferredJson(value) };
+  const json = inferredJson(value);
+  if (!amountLike.test(value.text)) return { kind: "set", path, json };
+  return { kind: "set", path, json, malformedAmount: value.text };
 }
+
+/** A sign, and then a digit before any letter, or what a missing or unexpanded variable leaves. */
+const amountLike = /^[+-]([-+−\s.,"'(\p{Sc}]*\d|\$|(undefined|null|None|\[object \w+\])$)/u;
 
 /** `+3`, `-0.5`: unquoted, signed, and a number. */
 function isIncrement(text: string): boolean {

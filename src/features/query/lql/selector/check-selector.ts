@@ -13,6 +13,7 @@ import {
   SelectorFault,
   type SelectorNode,
   selectorClausesMax,
+  selectorExample,
   selectorNestingMax,
   selectorPartsMax,
   shown,
@@ -44,6 +45,7 @@ class SelectorCheck {
       throw invalid("", `selectors nest at most ${selectorNestingMax} levels deep`);
     }
     const members = json as Members;
+    refuseOnlyUnknown(members, at);
     const nodes = this.#nodes("and", members.and, at, depth);
     for (const term of termNames) {
       const clause = members[term];
@@ -81,6 +83,17 @@ class SelectorCheck {
       this.node(item, location(at, `${link}[${i}]`), depth + 1),
     );
   }
+}
+
+const nodeMembers = ["and", "or", "not", ...termNames];
+
+/** Unknown members are ignored, so a node with nothing else would match every document. */
+function refuseOnlyUnknown(members: Members, at: string): void {
+  const isGiven = (name: string): boolean => members[name] !== undefined;
+  const unknown = nodeMembers.some(isGiven) ? undefined : Object.keys(members).find(isGiven);
+  if (unknown === undefined) return;
+  const problem = `${shown(unknown)} is not one of ${nodeMembers.join(", ")}`;
+  throw invalid(at, `${problem}; write for example ${selectorExample}`);
 }
 
 function tooManyParts(): SelectorFault {

@@ -2,7 +2,7 @@
 
 import { LqlSyntaxError } from "../../../../api/errors.ts";
 import { canonicalNumber } from "../../platform/json/decimal.ts";
-import { closingQuote, unquoted } from "../mutation/lql-text.ts";
+import { closingQuote, swallowsExpression, unquoted } from "../mutation/lql-text.ts";
 import { checkFlag, listOfText, membersOf, unknownMember } from "./check-selector.ts";
 import { SelectorFault, shown, type TermName } from "./selector.ts";
 
@@ -163,14 +163,14 @@ export function literalOf(text: string): Literal | undefined {
   return isWhole ? { text: unquoted(text) ?? "", quoted: true } : undefined;
 }
 
-/** The value a literal stands for: `TRUE` is true, `1.0` is 1, unless quotes keep them as text. */
+/** The value a literal stands for: `TRUE` is true, unless quotes keep it as text. */
 export function literalText({ text, quoted }: Literal): string {
   if (quoted) return text;
   if (text.length <= 5) {
     const word = text.toLowerCase();
     if (word === "true" || word === "false") return word;
   }
-  return canonicalNumber(text) ?? text;
+  return text;
 }
 
 /** A numeric bound as JSON: a number where a double holds it exactly, else its text. */
@@ -248,10 +248,12 @@ export function splitExpressions(text: string): readonly Expression[] {
 
 /**
  * Offset of the quote that ends the one at `from`.
- * @throws LqlSyntaxError when there is none
+ * @throws LqlSyntaxError when there is none in the same expression
  */
 export function quoteEnd(text: string, from: number): number {
   const end = closingQuote(text, from);
-  if (end !== -1) return end;
-  throw syntaxError(`the quote ${text[from]} is never closed`, from);
+  if (end === -1) throw syntaxError(`the quote ${text[from]} is never closed`, from);
+  if (!swallowsExpression(text, from, end)) return end;
+  const problem = `a ${text[from]} pairs with one in a later clause`;
+  throw syntaxError(`${problem}; write each value in quotes: /name="O'Brien"`, from);
 }

@@ -1,5 +1,6 @@
 import type { LqlSyntaxError } from "../../../../api/errors.ts";
 import { canonicalNumber } from "../../platform/json/decimal.ts";
+import { clauseHead } from "../mutation/lql-text.ts";
 import { parseTemporal } from "../temporal.ts";
 import { checkClause } from "./check-selector.ts";
 import {
@@ -137,6 +138,7 @@ function readShorthand(text: string, at: number): AddressedClause {
     const behind = valueAt + quoteEnd(written, 0) + 1;
     throw syntaxError("nothing may follow a quoted value but a comma or a newline", behind);
   }
+  if (!literal.quoted) refuseForeignOperators(operator + rest, at + operatorAt);
   const order = orders[operator];
   if (order === undefined) {
     const links: ClauseAddress["links"] = operator === "!=" ? [{ kind: "not" }] : [];
@@ -144,6 +146,32 @@ function readShorthand(text: string, at: number): AddressedClause {
   }
   const json = { field, [order]: readBound(literal, operator, valueAt) };
   return { address: { links: [], term: "range" }, json, at };
+}
+
+/** A further clause after `and`, `or`, `&&` or `||`. The bounds keep the search linear. */
+const joinedClause = new RegExp(
+  String.raw`(\s(and|or)[\s(]|&&|\|\|)([\s(!]|not\s){0,40}(/[^\s=<>]{1,200} *!?[=<>]|${clauseHead})`,
+  "i",
+);
+
+/** These words are rare in prose, so the path after them may lack its slash or contain blanks. */
+const joinedComparison = /\s(AND|OR|&&|\|\|) +[\w.]+ *!?[=<>]|\s(AND|OR) +\/[^=<>]{1,200}[=<>]/;
+
+/**
+ * Operators of other languages would become part of the value, so that `!=` finds every document.
+ * @param comparison an operator and its unquoted value
+ */
+function refuseForeignOperators(comparison: string, at: number): void {
+  if (comparison.startsWith("!==")) {
+    throw syntaxError('!== is not an operator; write !=, or quote the value: /a!="=b"', at);
+  }
+  const outsideQuotes = comparison.replace(/"[^"]*"/g, '""');
+  if (!joinedClause.test(outsideQuotes) && !joinedComparison.test(outsideQuotes)) return;
+  throw syntaxError(
+    "AND, OR, && and || do not join clauses; write /a=1,/b=2 for both, " +
+      "or.eq{f=/a,v=1},or.eq{f=/b,v=2} for either, or quotes around such a text",
+    at,
+  );
 }
 
 /** The first operator outside quotes; a lone `!` is an ordinary character. */

@@ -35,6 +35,9 @@ export interface Selector {
   readonly exists?: string | undefined;
 }
 
+/** For error messages. */
+export const selectorExample = '{"eq":{"field":"/status","value":"open"}}';
+
 export const termNames = [
   "eq",
   "contains",

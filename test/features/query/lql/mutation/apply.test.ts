@@ -10,7 +10,7 @@ import type { Mutation } from "../../../../../src/features/query/lql/mutation/mu
 import { parseMutations } from "../../../../../src/features/query/lql/mutation/parse-mutations.ts";
 import type { Path } from "../../../../../src/features/query/lql/path.ts";
 import { fc } from "../../../../support/seeded-fc.ts";
-import { applyReference, StepOnNoNumber } from "./reference.ts";
+import { applyReference, Refusal } from "./reference.ts";
 
 const now = new Date("2025-03-01T10:00:00.250Z");
 
@@ -37,7 +37,12 @@ describe("what each mutation makes of a document", () => {
     ["{}", ["/a/b=1"], '{"a":{"b":1}}'],
     ['{"a":5}', ["/a/b=1"], '{"a":{"b":1}}'],
     ['{"c":1}', ["/c++", "/c=+2"], '{"c":4}'],
-    ['{"c":0.1}', ["/c=+0.2"], '{"c":0.30000000000000004}'],
+    ['{"c":0.1}', ["/c=+0.2"], '{"c":0.3}'],
+    ['{"c":0.1}', ["/c=+0.20000000"], '{"c":0.3}'],
+    ['{"c":0.1}', ["/c=+0.200000000"], '{"c":0.30000000000000004}'],
+    ['{"c":1E-1}', ["/c=+2e-1"], '{"c":0.3}'],
+    ['{"c":1}', ["/c=+1.5e-3"], '{"c":1.0015}'],
+    ['{"c":-0.10}', ["/c=+0.10"], '{"c":0}'],
     ['{"t":[1,2,3]}', ["rm:/t/1"], '{"t":[1,null,3]}'],
     ['{"t":[{"x":1},{"y":2}]}', ["/t[]/x=9"], '{"t":[{"x":9},{"y":2}]}'],
     ['{"a":1}', ["rm:/zz"], '{"a":1}'],
@@ -64,12 +69,12 @@ describe("rules", () => {
     ],
     ["a sum near a whole number is one", '{"c":0.7}', ["/c=+0.3"], '{"c":1}'],
     ["an exponent is no integer, but adds", '{"c":1e3}', ["/c++"], '{"c":1001}'],
-    ["an index beyond the end replaces the array", '{"t":[1,2]}', ["/t/2=5"], '{"t":{"2":5}}'],
+    ["an index replaces an empty array", '{"t":[]}', ["/t/2=5"], '{"t":{"2":5}}'],
     [
-      "the first such one does, the rest follows",
+      "after a name has replaced an array, an index is a name too",
       '{"t":[1,2]}',
-      ["/t/0=9", "/t/7=5", "/t/1=6"],
-      '{"t":{"7":5,"1":6}}',
+      ["/t/0=9", "/t/k=5", "/t/1=6"],
+      '{"t":{"k":5,"1":6}}',
     ],
     ["removed and set again comes last", '{"a":1,"b":2}', ["rm:/a", "/a=3"], '{"b":2,"a":3}'],
     [
@@ -138,6 +143,9 @@ describe("rules", () => {
     [["/c++", "/c=1"], '{"c":"x"}'],
     [["/a/n++", "rm:/a"], '{"a":{"n":"x"}}'],
     [["/t/0/n++", "/t/k=1"], '{"t":[{"n":null}]}'],
+    [["/t/1=5", "rm:/t"], '{"t":[1]}'],
+    [["/a/n=+-5", "rm:/a"], '{"a":{"n":1}}'],
+    [["/n=5", "/n=+-5", "/n=1"], "{}"],
     [["/**++"], '{"a":1,"b":{"c":1}}'],
     [["/big=+1"], '{"big":9223372036854775807}'],
     [["/big=+1"], '{"big":123456789012345678901234567890}'],
@@ -164,7 +172,7 @@ describe("rules", () => {
   });
 });
 
-const names = ["a", "b", "0", "1", "x~/", "é", ""];
+const names = ["a", "b", "0", "1", "-", "x~/", "é", ""];
 const nameJson = fc.oneof(
   fc.constantFrom(...names).map((name) => JSON.stringify(name)),
   fc.constantFrom('"\\u0061"', '"\\u00e9"', '"long name with \\"quotes\\" and more"'),
@@ -199,10 +207,13 @@ const mutation: fc.Arbitrary<Mutation> = fc
   .tuple(
     fc.oneof({ arbitrary: literalPath, weight: 3 }, anyPath),
     fc.constantFrom<
-      { kind: "set"; json: string } | { kind: "add"; delta: string } | { kind: "remove" }
+      | { kind: "set"; json: string; malformedAmount?: string }
+      | { kind: "add"; delta: string }
+      | { kind: "remove" }
     >(
       { kind: "set", json: "1" },
       { kind: "set", json: '"new"' },
+      { kind: "set", json: '"+-5"', malformedAmount: "+-5" },
       { kind: "add", delta: "1" },
       { kind: "remove" },
     ),
@@ -213,7 +224,7 @@ function outcome(run: () => string): string {
   try {
     return run();
   } catch (error) {
-    if (error instanceof StepOnNoNumber) return "refused";
+    if (error instanceof Refusal) return "refused";
     if (error instanceof LockdApiError && error.code === "invalid_body") return "refused";
     throw error;
   }

@@ -12,7 +12,7 @@ export type Tree =
   | { kind: "array"; elements: Tree[] }
   | { kind: "scalar"; text: string };
 
-export class StepOnNoNumber extends Error {}
+export class Refusal extends Error {}
 
 /** Compact JSON only. */
 export function parseTree(text: string): Tree {
@@ -76,10 +76,12 @@ export function applyReference(text: string, mutations: readonly Mutation[]): st
 
 function act(value: Tree | undefined, mutation: Mutation): Tree | undefined {
   if (mutation.kind === "remove") return undefined;
+  const isNumber = value?.kind === "scalar" && /^[-\d]/.test(value.text);
+  if (isNumber && "malformedAmount" in mutation) throw new Refusal();
   if (mutation.kind === "set") return { kind: "scalar", text: mutation.json };
   if (mutation.kind === "file") throw new Error("no files here");
   const current = value ?? { kind: "scalar", text: "0" };
-  if (current.kind !== "scalar" || !/^[-\d]/.test(current.text)) throw new StepOnNoNumber();
+  if (current.kind !== "scalar" || !/^[-\d]/.test(current.text)) throw new Refusal();
   return { kind: "scalar", text: sum(current.text, mutation.delta) };
 }
 
@@ -107,6 +109,8 @@ function changeLiteral(
       value.elements[index] = changed ?? { kind: "scalar", text: "null" };
       return value;
     }
+    const losesElements = mutation.kind !== "remove" && value.elements.length > 0;
+    if (losesElements && (name === "-" || index >= 0)) throw new Refusal();
   }
   if (mutation.kind === "remove" && value?.kind !== "object") return value;
   const object: Tree = value?.kind === "object" ? value : { kind: "object", members: [] };
