@@ -511,8 +511,8 @@ export const errorRegistry = {
     'send application/json, or multipart/related with the parts "meta" and "payload"',
   ),
   multipart_error: rejected(
-    "the multipart body has no boundary, is malformed or truncated",
-    "send whole parts with CRLF delimiters",
+    "the multipart body has no boundary, is malformed or truncated, or its data would be skipped",
+    "send whole parts with CRLF delimiters, and the data in the part named payload",
   ),
   invalid_nack_intent: rejected(
     "the nack intent is unknown",

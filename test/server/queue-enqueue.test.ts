@@ -211,6 +211,37 @@ describe("enqueue", () => {
     expect(seen).toMatchObject([{ request: { queue: "q" }, payload: "x" }]);
   });
 
+  /** Each part is `name=content`, as for `curl -F`. */
+  function sendParts(parts: readonly string[]) {
+    const head = '--b\r\nContent-Disposition: form-data; name="$1"\r\n\r\n';
+    const body = parts.map((part) => `${part.replace(/^(\w+)=/, head)}\r\n`).join("");
+    return send(`${body}--b--\r\n`, undefined, "/v1/queue/enqueue?queue=q");
+  }
+
+  test.for([
+    ["file=x"],
+    ["file=x", "payload="],
+    ["payload=", "other=", "file=x"],
+    ["payload=", "payload=x"],
+    ['meta={"payload":0}'],
+    ['meta={"payload_base64":"eA=="}', "payload="],
+    ["payload=", 'meta={"payload":"x"}'],
+  ])("a form whose only data would be skipped is refused: %j %j", async (parts) => {
+    const { status, json } = await sendParts(parts);
+    expect([status, json.error, seen]).toEqual([400, "multipart_error", []]);
+    expect(json.detail).toContain("-F payload=@FILE");
+  });
+
+  test.for([
+    ["file=", "payload=", "file="],
+    ['meta={"payload":null,"payload_base64":"","attributes":{"payload":1}}'],
+    ['meta={"payload":"y"}', "payload=x"],
+    ["payload=", 'meta={"priority":1}'],
+    ["payload=", "--b\r\nno header"],
+  ])("a form with a payload, or without any data, is accepted: %j %j", async (parts) => {
+    expect((await sendParts(parts)).status).toBe(200);
+  });
+
   test("a meta part beyond its limit and endless parts are refused", async () => {
     const large = await send(form(`{"queue":"${"q".repeat(1_100_000)}"}`, "x"));
     expect([large.status, large.json.error]).toEqual([400, "invalid_body"]);

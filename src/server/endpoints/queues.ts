@@ -5,6 +5,7 @@ import { printJson } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queueCalls, uniqueFormType } from "../../api/operations/queues.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
 import { MultipartDecoder, MultipartReader } from "../../platform/multipart/multipart-decoder.ts";
 import { MalformedMultipart, parseHeaderValue } from "../../platform/multipart/part-headers.ts";
@@ -138,7 +139,7 @@ function boundaryOf(contentType: string | undefined): string {
 }
 
 /**
- * Reads up to the payload; anything after the payload is ignored.
+ * Reads up to the payload; anything after a payload that has data is ignored.
  * @throws multipart_error, invalid_body
  */
 async function readEnqueueForm(
@@ -158,11 +159,15 @@ async function readParts(reader: MultipartReader): Promise<EnqueueForm> {
   let skippedBytes = 0;
   for (let parts = 0; parts < enqueuePartsMax; parts += 1) {
     const event = await reader.next();
-    if (event.kind === "end") return { meta, payload: new Uint8Array(0) };
+    if (event.kind === "end") return emptyForm(meta, skippedBytes > 0);
     const name = event.kind === "part" ? event.headers.name : undefined;
     const coding = event.kind === "part" ? event.headers.contentEncoding : "";
     if (!isPlainCoding(coding)) throw unsupportedEncoding("a part's Content-Encoding", coding);
-    if (name === "payload") return { meta, payload: await payloadOf(reader) };
+    if (name === "payload") {
+      const payload = await payloadOf(reader);
+      if (!(payload instanceof Uint8Array) || payload.length > 0) return { meta, payload };
+      return emptyForm(meta, skippedBytes > 0 || (await hasLaterData(reader)));
+    }
     if (name === "meta" && meta === undefined) meta = await metaOf(reader);
     else {
       for await (const { length } of reader.rest()) {
@@ -173,6 +178,36 @@ async function readParts(reader: MultipartReader): Promise<EnqueueForm> {
     }
   }
   throw new MalformedMultipart(`more than ${enqueuePartsMax} parts come before the payload`);
+}
+
+/** A message may be empty, but not because its data was sent in the wrong place. */
+function emptyForm(meta: string | undefined, hasSkippedData: boolean): EnqueueForm {
+  if (!hasSkippedData && !holdsPayload(meta)) return { meta, payload: new Uint8Array(0) };
+  const place = hasSkippedData ? "a part that is skipped" : 'a field of "meta"';
+  const advice = 'send it in one part named "payload", as with curl -F payload=@FILE';
+  throw new MalformedMultipart(`the only data is in ${place}; ${advice}`);
+}
+
+function holdsPayload(meta = "{}"): boolean {
+  const fields = Object(orUndefined(() => JSON.parse(meta)));
+  return [fields.payload, fields.payload_base64].some((value) => (value ?? "") !== "");
+}
+
+/** Looks behind an empty payload. The options of a late `meta` are not data. */
+async function hasLaterData(reader: MultipartReader): Promise<boolean> {
+  try {
+    for (let parts = 0; parts < enqueuePartsMax; parts += 1) {
+      const event = await reader.next();
+      if (event.kind !== "part") break;
+      const { whole, bytes } = await reader.collect(collectedBodyBytesMax);
+      const isMeta = whole && event.headers.name === "meta";
+      if (isMeta ? holdsPayload(bytes.toString()) : bytes.length > 0) return true;
+    }
+  } catch (error) {
+    // As after any other payload, the rest need not be well-formed.
+    if (!(error instanceof MalformedMultipart)) throw error;
+  }
+  return false;
 }
 
 async function metaOf(reader: MultipartReader): Promise<string> {
