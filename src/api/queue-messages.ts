@@ -201,6 +201,8 @@ export interface NackRequest
 
 export interface NackResult {
   readonly requeued: true;
+  /** The message's TTL ends before its next attempt. Servers up to 0.6.0 do not report this. */
+  readonly expiresFirst?: true | undefined;
   readonly metaEtag: string;
   readonly correlationId: string;
 }

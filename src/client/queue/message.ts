@@ -101,6 +101,8 @@ export class Message implements QueueMessage {
   readonly result: JobResult | undefined;
   /** True once a handler may have seen it. Until then, `putBack` undoes the delivery. */
   isSeen = false;
+  /** Set by a nack, if the TTL ends before the next attempt. */
+  expiresFirst: true | undefined;
   /** Its consumer's pause after so many failures; undefined for the default. */
   retryDelayMs: ((failures: number) => number | undefined) | undefined;
   /** Set for a handler: an error whose stack says where its consumer was started. */
@@ -272,7 +274,8 @@ export class Message implements QueueMessage {
       const expectedChanges = this.state?.lease.confirmedChanges || undefined;
       const fields = { ...this.address(), delaySeconds, expectedChanges, exact: true, ...why };
       const limit = new CallLimit(this.#host.options.clock, call);
-      await withCurrentEtag(fields, (request) => queues.nack(request, limit.left));
+      const nacked = await withCurrentEtag(fields, (request) => queues.nack(request, limit.left));
+      this.expiresFirst = nacked.expiresFirst;
     });
   }
 

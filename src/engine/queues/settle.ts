@@ -27,6 +27,7 @@ import {
   describeMessage,
   isExhausted,
   isPastTtl,
+  isQueued,
   type Message,
   type MessageLocator,
   type StoredMessage,
@@ -106,12 +107,16 @@ export async function nackMessage(
     );
   }
   const { message, etag = "" } = settled ?? {};
-  if (message && (isExhausted(message) || isPastTtl(message, deps.clock.wallMs()))) {
+  const isLast = message !== undefined && isExhausted(message);
+  if (message && (isLast || isPastTtl(message, deps.clock.wallMs()))) {
     // If this fails, the message is removed when it reaches the head of the queue.
     await bestEffort(deps, remove(deps, claim));
   }
   if (state !== undefined && isStateLost) throw changesLostError(state);
-  return { requeued: true, metaEtag: etag, correlationId: held.message.correlationId };
+  const { correlationId } = held.message;
+  const isWaiting = isQueued(message) && message.lease === undefined && !isLast;
+  const expiresFirst = isWaiting && isPastTtl(message, message.notVisibleUntilMs);
+  return { requeued: true, metaEtag: etag, correlationId, ...(expiresFirst && { expiresFirst }) };
 }
 
 /** @throws as ackMessage, and the errors of the state's lease */

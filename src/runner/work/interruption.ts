@@ -28,7 +28,7 @@ const workerSignalMsMax = 2_000;
 
 export const interruptedText =
   "warning: the command exited with 0 after a signal to the worker's other processes, so its job " +
-  "may be unfinished and comes again; signal only the worker " +
+  "may be unfinished and comes again unless it expires; signal only the worker " +
   "(pm2: treekill: false; systemd: KillMode=mixed)";
 
 /** Covers one command. Signals from before its construction do not count. */

@@ -223,7 +223,7 @@ export class MessageWork {
       if (end.kind === "fail") return { ...end, reason: `${end.reason}; ${reason}` };
       return { kind: "fail", reason };
     }
-    this.#say(`it comes again, and no failure is counted: ${reason}`);
+    this.#say(`${againText}, and no failure is counted: ${reason}`);
     return { kind: "give_back", delayMs: transientDelayMs };
   }
 
@@ -242,6 +242,7 @@ export class MessageWork {
         return;
       }
       await this.#ackOrNack(end);
+      if (message.expiresFirst) this.#say("it expires, because its TTL ends before its retry");
       await transaction?.releaseKeys();
     } catch (error) {
       if (transaction?.hasSql && end.kind === "ack") return await this.#commitFailed(error);
@@ -292,7 +293,7 @@ export class MessageWork {
       this.#refusal = error;
     }
     const isLast = isPermanent || message.failureAttempts + 1 >= message.maxAttempts;
-    this.#isRedeliveredLater = delayMs !== 0 && !isLast;
+    this.#isRedeliveredLater = delayMs !== 0 && !isLast && !message.expiresFirst;
   }
 
   #say(text: string, write = this.#deps.say): void {
@@ -300,7 +301,10 @@ export class MessageWork {
   }
 }
 
-const uncommittedText = "it was done, but nothing of it is committed, and it comes again";
+/** Only the response to a nack tells a worker of the message's TTL. */
+const againText = "it comes again unless it expires";
+
+const uncommittedText = `it was done, but nothing of it is committed, and ${againText}`;
 
 /** Tells the user what happens to a message that could not be settled. */
 function unsettledText(end: Settlement, error: unknown, lookupCommand: string | undefined): string {
@@ -310,20 +314,20 @@ function unsettledText(end: Settlement, error: unknown, lookupCommand: string | 
       : uncommittedText;
   }
   if (isOutcomeUnknown(error)) {
-    const what = end.kind === "ack" ? "acked; it may come again" : "nacked; it comes again";
+    const what = end.kind === "ack" ? "acked; it may come again" : `nacked; ${againText}`;
     return `${end.kind === "ack" ? "it was done, but " : ""}it is unknown whether it is ${what}`;
   }
   const what = end.kind === "ack" ? "it was done, but cannot be acked" : "it cannot be nacked";
   const then = meansMessageLost(error)
     ? "others may have it"
-    : "it is redelivered when its lease expires";
+    : "it is requeued when its lease expires";
   return `${what}, ${then}`;
 }
 
 function decidedBeforeText(state: "commit" | "rollback", txnId: string | undefined): string {
   return state === "commit"
     ? `its command has committed transaction ${txnId}: it is gone, and what was done in it stands`
-    : `transaction ${txnId} was rolled back before, ${rolledBackBy}: it comes again`;
+    : `transaction ${txnId} was rolled back before, ${rolledBackBy}: ${againText}`;
 }
 
 /** EX_TEMPFAIL of sysexits.h: try again later; nothing is wrong with the message. */

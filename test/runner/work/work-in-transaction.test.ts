@@ -194,7 +194,7 @@ test.each([true, false])(
     await fixture.work(exits(0)).done;
     expect(output).toEqual([
       expect.stringMatching(
-        /nothing of it is committed, and it comes again: .* was rolled back before/,
+        /nothing of it is committed, and it comes again unless it expires: .* was rolled back before/,
       ),
     ]);
     await expectNothing(fixture);
@@ -203,7 +203,8 @@ test.each([true, false])(
 );
 
 const committed = /: its command has committed transaction [0-9a-v]+: it is gone, and what was/;
-const rolledBack = /: transaction [0-9a-v]+ was rolled back before, by its .*: it comes again$/;
+const rolledBack =
+  /: transaction [0-9a-v]+ was rolled back before, by its .*: it comes again unless it expires$/;
 
 test.each([
   ["commit", 3, committed],

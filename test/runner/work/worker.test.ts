@@ -153,6 +153,18 @@ test("an idle exit mentions failed messages that will be redelivered", async () 
   );
 });
 
+test.for([false, true])(
+  "promises no retry after the TTL; transaction: %s",
+  async (inTransaction) => {
+    for (const options of [{}, { ttlSeconds: 61 }, { maxAttempts: 1 }]) {
+      await engine.queues.enqueue({ queue: "in", ttlSeconds: 60, ...options }, Buffer.from("x"));
+    }
+    await worker(["false"], {}, { inTransaction, nackDelayMs: 60_000 }).run();
+    expect(output.filter((line) => line.includes("its TTL ends before its retry"))).toHaveLength(1);
+    expect(output.at(-1)).toMatch(/^1 message that failed comes again later/);
+  },
+);
+
 describe("requests that fail", () => {
   test("a transient error is retried, and reported once", async () => {
     await put(1);
