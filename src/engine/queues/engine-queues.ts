@@ -230,5 +230,6 @@ export class EngineQueues implements api.ServedQueues {
   /** Stops background work. */
   close(): void {
     this.#deps.directory.close();
+    this.#deps.records.expiries.close();
   }
 }

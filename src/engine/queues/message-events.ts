@@ -12,6 +12,8 @@ interface MessageStep {
   /** undefined when the record is gone. */
   readonly after: Message | undefined;
   readonly isCancel: boolean;
+  /** An expired message may still have the lease of a consumer that died. */
+  readonly isExpiry: boolean;
 }
 
 /**
@@ -20,7 +22,7 @@ interface MessageStep {
  */
 export function messageChange(
   at: MessageLocator,
-  { kind, before, after, isCancel }: MessageStep,
+  { kind, before, after, isCancel, isExpiry }: MessageStep,
   nowMs: number,
 ): ChangeDraft | undefined {
   const { staged, lease: held } = before;
@@ -36,7 +38,7 @@ export function messageChange(
   if (after?.lease !== undefined) {
     return after.lease.id === held?.id ? undefined : deliveryEvent(at, after, nowMs);
   }
-  let outcome = held === undefined ? "expired" : "ack";
+  let outcome = isExpiry || held === undefined ? "expired" : "ack";
   if (after !== undefined) {
     if (held === undefined) return undefined;
     outcome = after.failureAttempts > before.failureAttempts ? "nack" : "defer";

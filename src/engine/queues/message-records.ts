@@ -23,6 +23,7 @@ import type { Discard } from "../records/garbage.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { notifyOfMessage, topics } from "../topics.ts";
+import { ExpiryLog } from "./expiry-log.ts";
 import { JobWaiters } from "./job-waiters.ts";
 import { KeptOutcomes } from "./kept-outcomes.ts";
 import {
@@ -77,6 +78,7 @@ export class MessageRecords {
    */
   readonly nacksUnderWay = new Map<string, NackEffect>();
   readonly outcomes: KeptOutcomes;
+  readonly expiries: ExpiryLog;
   readonly jobWaiters = new JobWaiters();
   readonly #deps: RecordsDependencies;
   readonly #directory: QueueDirectory;
@@ -101,6 +103,7 @@ export class MessageRecords {
     this.#deps = deps;
     this.#directory = directory;
     this.outcomes = new KeptOutcomes(deps, deps.keys.records);
+    this.expiries = new ExpiryLog(deps);
   }
 
   letter(at: MessageLocator): Ref<StoredMessage> {
@@ -273,7 +276,9 @@ export class MessageRecords {
       notifications.notify(topics.job(at));
     }
     if (before === undefined) return;
-    const step = { kind: decision.kind, before, after, isCancel: "isCancel" in decision };
+    const isExpiry = "isExpiry" in decision && decision.isExpiry;
+    if (isExpiry) this.expiries.add(at);
+    const step = { kind: decision.kind, before, after, isCancel: "isCancel" in decision, isExpiry };
     publish(() => messageChange(at, step, clock.wallMs()));
     const isReplaced = after?.unique && payloadObjects(after)[0] !== payloadObjects(before)[0];
     if (decision.kind === "delete" || isReplaced) discard(payloadObjects(before));

@@ -210,7 +210,8 @@ export class EngineSchedules implements api.Schedules {
     if (untilMs >= dueMs) {
       // The successor may be due already: it is the first occurrence that is not skipped.
       const rest = { ...record, seenMs: Math.max(record.seenMs, untilMs), skippedMs: dueMs };
-      const deleted = records.toWrites(view, seen, { kind: "delete", result: undefined });
+      const isExpiry = definition.ttlMs !== undefined && dueMs + definition.ttlMs <= view.nowMs;
+      const deleted = records.toWrites(view, seen, { kind: "delete", isExpiry, result: undefined });
       return { isSent: false, rest, writes: writesOf(deleted) };
     }
     const seenMs = Math.max(view.nowMs, record.seenMs, dueMs);

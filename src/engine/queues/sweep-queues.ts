@@ -76,7 +76,9 @@ export class QueueSweeper {
     if (schedule.staged) return this.#staged(at, decodeMessage(name, bytes), run);
     const nowMs = this.#deps.clock.wallMs();
     const isPastTtl = schedule.expiresMs > 0 && schedule.expiresMs <= nowMs;
-    if ((isPastTtl || schedule.exhausted) && schedule.dueMs <= nowMs) {
+    // A delay may end long after the TTL, and must not put off the report of the expiry.
+    const isRemovable = schedule.dueMs <= nowMs || (isPastTtl && !schedule.leased);
+    if ((isPastTtl || schedule.exhausted) && isRemovable) {
       if ((await remove(this.#deps, at)).kind === "gone") run.expiredCleared += 1;
     } else if (schedule.priority > 0) await this.#deps.records.ensureMark(at, schedule);
   }
