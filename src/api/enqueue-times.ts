@@ -1,12 +1,16 @@
-/**
- * Converts between the seconds of the request for one message and the milliseconds of `Enqueue`.
- */
+/** The times of an enqueue: seconds in the request for one message, milliseconds in `Enqueue`. */
 import { msOfSeconds } from "./exact-seconds.ts";
 import type { Enqueue } from "./message-batch.ts";
 import type { EnqueueRequest } from "./queues.ts";
 
 const inMs = (seconds: number | undefined) => seconds && msOfSeconds(seconds);
 const inSeconds = (ms: number | undefined) => ms && ms / 1_000;
+
+/** The TTL counts from the enqueue, and 0 means none. Both times have the same unit. */
+export function expiresBeforeDue(times: Record<"delay" | "ttl", number | undefined>): boolean {
+  const { delay = 0, ttl = 0 } = times;
+  return ttl > 0 && ttl <= delay;
+}
 
 export function enqueueOf(request: EnqueueRequest): Enqueue {
   const { delaySeconds, visibilityTimeoutSeconds, ttlSeconds, dedupeWindowSeconds, ...rest } =

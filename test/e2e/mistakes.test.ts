@@ -86,6 +86,24 @@ test("enqueue warns of input that it does not read", async () => {
   expect(stderr).toContain("warning: no payload in 1 line (first: line 1)");
 });
 
+test.for([
+  ["--ttl 2h", []],
+  ["--ttl 1h", ["warning: line 1: the ttl"]],
+  ["--ttl 1h --delay 1h", ["warning: --ttl"]],
+] as const)("--jsonl warns at most once of delays beyond the TTL: %s", async ([flags, starts]) => {
+  const { stderr } = await sandbox.runScript(`
+    printf '{"payload":%s,"delay":"1h"}\\n' 1 2 3 | lockd enqueue late ${flags} --jsonl -`);
+  expect(stderr.match(/warning: .*?ttl/g) ?? []).toEqual(starts);
+});
+
+test("nack warns of a delay beyond the TTL", async () => {
+  const { stderr } = await sandbox.runScript(`
+    lockd enqueue brief x --ttl 1h
+    eval "$(lockd dequeue brief)"
+    lockd nack --delay 2h`);
+  expect(stderr).toContain("warning: the message expires before its next attempt");
+});
+
 test("settings that fail to name the store or server cause a warning", async () => {
   const { stderr } = await sandbox.runScript(`
     unset LOCKD_CLIENT_STORE LOCKD_STORE

@@ -1,6 +1,6 @@
 /** `lockd enqueue --jsonl`: many messages, one JSON object a line. */
 
-import { enqueueOf } from "../../api/enqueue-times.ts";
+import { enqueueOf, expiresBeforeDue } from "../../api/enqueue-times.ts";
 import { LockdError } from "../../api/errors.ts";
 import { isJsonObject, JsonText, parseJson, plainJson } from "../../api/json-text.ts";
 import type { LockdCall } from "../../api/lockd.ts";
@@ -32,6 +32,10 @@ const bulkParallelMax = 64;
 
 /** After an interrupt, a call may take this long to finish, so that its lines are reported. */
 const interruptGraceMs = 1_000;
+
+const shortTtlText =
+  "the ttl counts from now and ends before the delay, so the message is never delivered; " +
+  "add the delay to the ttl (further such lines are not reported)";
 
 interface BulkTarget extends Producer {
   readonly address: QueueAddress;
@@ -163,12 +167,18 @@ async function* workOf(
   batches: EnqueueBatches,
   { name, address, defaults, call }: BulkOptions,
 ): AsyncGenerator<Batch<MessageLine> | { readonly number: number; readonly error: unknown }, void> {
+  // The flags have a warning of their own.
+  let hasWarned = expiresBeforeDue({ delay: defaults.delaySeconds, ttl: defaults.ttlSeconds });
   for await (const lines of inputLines(source, name)) {
     const messages: MessageLine[] = [];
     for (const { bytes, number } of lines) {
       try {
         const { payload, messageOptions, hasPayload } = parseMessageLine(lineText(bytes), defaults);
         const request = enqueueOf({ ...address, ...messageOptions });
+        if (!hasWarned && expiresBeforeDue({ delay: request.delayMs, ttl: request.ttlMs })) {
+          hasWarned = true;
+          note(`warning: line ${number}: ${shortTtlText}`);
+        }
         messages.push({ request, payload, call, number, hasPayload });
       } catch (error) {
         yield* batches.split(messages.splice(0));

@@ -1,6 +1,7 @@
 /** Input and output of `lockd enqueue`. */
 
 import { fstatSync } from "node:fs";
+import { expiresBeforeDue } from "../../api/enqueue-times.ts";
 import { parsePassThrough } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
@@ -68,7 +69,7 @@ export function enqueueOptionsOf(flags: ParsedFlags<typeof enqueueFlags>): Enque
   const maxDeliveries = wholeInput(flags["max-deliveries"], "--max-deliveries", 0);
   const delay = delaySeconds(flags.delay, "--delay");
   const ttlSeconds = lifetimeSeconds(flags.ttl, "--ttl");
-  if (ttlSeconds && ttlSeconds <= (delay ?? 0)) {
+  if (expiresBeforeDue({ delay, ttl: ttlSeconds })) {
     note("warning: --ttl counts from now and ends before --delay; the message is never delivered");
   }
   return {

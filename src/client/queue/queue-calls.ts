@@ -1,3 +1,5 @@
+import { escapeControls } from "../../api/control-characters.ts";
+import { expiresBeforeDue } from "../../api/enqueue-times.ts";
 import { failure, LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { Enqueue } from "../../api/message-batch.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
@@ -18,6 +20,7 @@ import {
 } from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
 import { ClientBase } from "../calls/client-base.ts";
+import { isFirstWarning, warnProgram } from "../calls/client-options.ts";
 import type { Destination } from "../calls/lost-data.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { isLate, surelyRuns } from "../leases/late-grants.ts";
@@ -213,9 +216,19 @@ export function outgoingMessage(
   const contentType = contentTypeOf(isJson, options);
   const request = checkedEnqueue(queue, options, { namespace, contentType });
   const destination = from.client && destinationOf(from.client, queue, options);
+  if (from.client && request.ttlMs) warnOfShortTtl(from.client, request);
   // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
   const payload = isJson ? jsonBody(given, destination) : streamedBody((given ?? "") as BodyInput);
   return { request, payload, isKeyed: dedupeKey !== false, call: from.call };
+}
+
+function warnOfShortTtl({ options }: ClientBase, { namespace, queue, delayMs, ttlMs }: Enqueue) {
+  if (!expiresBeforeDue({ delay: delayMs, ttl: ttlMs })) return;
+  if (!isFirstWarning(options, `short TTL in ${namespace}/${queue}`.toLowerCase())) return;
+  const text =
+    `a job in queue ${namespace}/${queue} is never delivered: its ttlMs (${ttlMs}) counts from ` +
+    `the enqueue and ends before its delayMs (${delayMs}); add the delay to ttlMs`;
+  warnProgram(options.logger, "client.queue.expires_before_due", escapeControls(text));
 }
 
 function destinationOf(client: ClientBase, queue: string, o: EnqueueOptions): Destination {
