@@ -54,7 +54,8 @@ export class Convergence {
       cluster.nodes.map((node) => ({ run: () => this.#drainAt(node, queue) })),
     );
     await cluster.runAll(drains, drainMsMax);
-    await cluster.pass(10_000);
+    // The log of expiries has a timer until its last line, and for one quiet minute after that.
+    await cluster.pass(130_000);
     cluster.checkTimers();
   }
 
