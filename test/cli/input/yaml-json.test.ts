@@ -1,5 +1,6 @@
 /** States survive the round trip between YAML and JSON. */
 import { describe, expect, test } from "vitest";
+import { escapeControls } from "../../../src/api/control-characters.ts";
 import { compactInput, formatState } from "../../../src/cli/state/state-format.ts";
 
 async function json(yaml: string): Promise<string> {
@@ -74,4 +75,21 @@ test.each([
   ["a: 1\na: 2", /not YAML: Map keys must be unique/],
 ])("%j is refused", async (text, message) => {
   await expect(json(text)).rejects.toThrow(message);
+});
+
+test.each([
+  ["a long, indented first line", `  ${"word ".repeat(30)}\nnext\n`],
+  ["CRLF and a line of one blank", `${"Dear Ada, ".repeat(5)}\r\n \nregards`],
+  ["only blanks", " \n"],
+  ["indentation", "   a\n# b"],
+  ["indentation after an empty line", "\n ---\n..."],
+  ["a no-break space", "\u00a0-\u00a0a"],
+  ["a byte-order mark", "\ufeffid"],
+  ["escapes that make it long", "a\u0085\u2028".repeat(100)],
+])("a text with %s survives as a value and as a name", async (_, text) => {
+  for (const value of [text, [text], { [text]: text }, { a: [{ [text]: { b: text } }] }]) {
+    const given = JSON.stringify(value);
+    const printed = escapeControls(await yaml(given), "\n\t");
+    expect(await json(printed)).toBe(given);
+  }
 });
