@@ -1,8 +1,9 @@
-/** Warns of values that `JSON.stringify` turns into `{}` or `null`, such as a Set or NaN. */
+/** Warns of values that `JSON.stringify` turns into `{}` or `null`, and of rounded integers. */
 import { escapeControls } from "../../api/control-characters.ts";
 import { JsonText } from "../../api/json-text.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { type ClientLogger, isFirstWarning, warnProgram } from "./client-options.ts";
+import { hasUnsafeInteger, roundedIntegers } from "./rounded-integers.ts";
 
 /** Where a client stores a value: in a queue, or else as a state of the namespace. */
 export interface Destination {
@@ -30,20 +31,28 @@ export function warnOfLostData(
   { options, namespace, queue }: Destination,
   name = queue === undefined ? "state" : "payload",
 ): void {
-  if (!text.includes("{}") && !text.includes("null")) return;
+  const rounded = queue === undefined ? roundedIntegers.get(options) : undefined;
+  const mayBeRounded = typeof rounded === "object" && hasUnsafeInteger(value);
+  if (!mayBeRounded && !text.includes("{}") && !text.includes("null")) return;
   const path: PropertyKey[] = [];
   const warn = (kind: string, stored: string): void => {
     const place = queue === undefined ? `namespace ${namespace}` : `queue ${namespace}/${queue}`;
+    let reason = `JSON has no ${kind}`;
+    if (kind === "integer") {
+      if (!mayBeRounded || !rounded.get(stored.replace("-", ""))) return;
+      roundedIntegers.set(options, "warned");
+      reason = "JavaScript has rounded it; change the state with mutate, or store it as a text";
+    }
     if (!isFirstWarning(options, `${kind} in ${place}`.toLowerCase())) return;
     const where = `${name}${pathText(path)} in ${place}`;
-    const message = `${where} is stored as ${stored}, because JSON has no ${kind}`;
+    const message = `${where} is stored as ${stored}, because ${reason}`;
     warnProgram(options.logger, "client.json.data_lost", escapeControls(message));
   };
   // A getter may throw when it is read again, and a warning must not fail the call.
   orUndefined(() => findLosses(value, path, warn));
 }
 
-/** Calls `found` for each lost value, while `path` leads to it. */
+/** Calls `found` for each value that may be lost, while `path` leads to it. */
 function findLosses(
   given: unknown,
   path: PropertyKey[],
@@ -53,6 +62,7 @@ function findLosses(
   const toJson: unknown = typeof given === "object" && given && Reflect.get(given, "toJSON");
   const value: unknown = typeof toJson === "function" ? toJson.call(given) : given;
   if (typeof value === "number" && !Number.isFinite(value)) found(`${Math.abs(value)}`, "null");
+  if (Number.isInteger(value) && !Number.isSafeInteger(value)) found("integer", `${value}`);
   if (toJson && value === null && kindOf(given) === "Date") found("invalid Date", "null");
   if (typeof value !== "object" || value === null) return;
   const keys = Array.isArray(value) ? value.keys() : Object.keys(value);

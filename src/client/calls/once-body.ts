@@ -5,6 +5,7 @@ import type { BodyOut, StateResult } from "../../api/lockd.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
 import { lenientText } from "../../platform/bytes/text-encoding.ts";
 import type { OnceBody } from "./call-types.ts";
+import { noteRoundedIntegers } from "./rounded-integers.ts";
 
 export class BodyUsed extends TypeError {}
 
@@ -12,10 +13,15 @@ export class BodyUsed extends TypeError {}
 export class ReadOnceBody implements OnceBody {
   readonly size?: number;
   readonly #body: BodyOut;
+  readonly #reader: object | undefined;
   #taken = false;
 
-  /** `size` below 0 means unknown. */
-  constructor(body: BodyOut, size: number) {
+  /**
+   * @param size below 0 means unknown
+   * @param reader for a state, the options of the client that may save it again
+   */
+  constructor(body: BodyOut, size: number, reader?: object) {
+    this.#reader = reader;
     this.#body = body;
     if (size >= 0) this.size = size;
   }
@@ -47,7 +53,10 @@ export class ReadOnceBody implements OnceBody {
   }
 
   async json<T = unknown>(): Promise<T> {
-    return JSON.parse(lenientText(await this.#whole(), "the body")) as T;
+    const text = lenientText(await this.#whole(), "the body");
+    const value = JSON.parse(text) as T;
+    if (this.#reader) noteRoundedIntegers(this.#reader, text, value);
+    return value;
   }
 
   async pipeTo(dst: WritableStream<Uint8Array> | NodeJS.WritableStream): Promise<number> {
@@ -103,8 +112,8 @@ export class Snapshot extends ReadOnceBody {
   readonly etag: string;
   readonly version: number;
 
-  constructor(state: StateResult) {
-    super(state.body, state.size);
+  constructor(state: StateResult, reader?: object) {
+    super(state.body, state.size, reader);
     this.exists = state.exists;
     this.etag = state.etag;
     this.version = state.version;

@@ -288,7 +288,7 @@ class LeaseAttempts {
       rollBackDuring(acquiring, this.#previous).catch(() => {});
     const { lease, state } = await acquiring;
     this.#previous = lease;
-    if (state !== undefined) return { lease, state: new Snapshot(state) };
+    if (state !== undefined) return { lease, state: new Snapshot(state, lease.options) };
     try {
       return { lease, state: await new StateCalls(lease).get(limit.left) };
     } catch (error) {

@@ -24,6 +24,7 @@ import type { Call } from "../calls/call-types.ts";
 import type { ClientBase, ClientShared } from "../calls/client-base.ts";
 import { despiteAbort } from "../calls/despite-abort.ts";
 import { asUnknown, isUnsent, mayHaveTakenEffect, withSending } from "../calls/outcome.ts";
+import { noteRoundedIntegers } from "../calls/rounded-integers.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
 import { KeyTurns } from "./key-turns.ts";
@@ -195,8 +196,13 @@ export class Modification {
   async #requestFrom(seen: SeenState): Promise<ReplaceRequest> {
     // A server remembers one commit for each id, so a client that keeps its id costs it least.
     const { id = mintRepeatKey(), version, etag, text } = seen;
+    const state: unknown = text && JSON.parse(text);
+    // What this client has committed itself has nothing left to round.
+    const last = seen.id ? seen : this.#client.shared.modifications.states.get(this.#name);
+    const isOwn = last?.id !== undefined && last.etag === etag;
+    if (text && !isOwn) noteRoundedIntegers(this.#client.options, text, state);
     seen.id = undefined;
-    const value = await this.#change((text && JSON.parse(text)) as never);
+    const value = await this.#change(state as never);
     if (value === undefined) throw invalidOption("modify: the function must return the new state");
     return {
       namespace: this.#namespace,

@@ -86,7 +86,7 @@ export class StateCalls implements StateAccess {
       const state = granted ?? (await lease.lockd.get(lease.address(), call));
       lease.sawToken(state.fencingToken);
       if (state.exists) lease.sawState(state);
-      return new Snapshot(lease.watchBody(state));
+      return new Snapshot(lease.watchBody(state), lease.options);
     });
   }
 
