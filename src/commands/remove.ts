@@ -24,7 +24,7 @@ export default class Remove extends LeaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(Remove);
-    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key, "remove");
     const request = { ...lease, ...casInput(flags) };
     if (flags["dry-run"]) return await writeWouldRemove(lockd, request, this.call, flags);
     const { removed, newVersion: version } = await stage(

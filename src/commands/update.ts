@@ -55,7 +55,8 @@ export default class Update extends LeaseCommand {
         throw new UsageError(`${args.input} cannot be read: no such file; a key is named with -k`);
       }
     }
-    const { lockd, lease, stage } = await this.connectAsWriter(flags);
+    const action = flags["metadata-only"] ? "metadata" : undefined;
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, undefined, action);
     const request = { ...lease, ...casInput(flags), queryHidden: flags["query-hidden"] };
     const call = this.call;
     if (flags["metadata-only"]) {

@@ -12,6 +12,7 @@ import { note } from "../output/output.ts";
 import { heldText } from "../shell/shell-notes.ts";
 import * as rules from "../shell/shell-rules.ts";
 import type { ShellLease } from "../shell/shell-state.ts";
+import type { StagedChange } from "../shell/txn-history.ts";
 import { changeName, nameOf } from "../txn/txn-output.ts";
 import {
   type LeaseFlags,
@@ -70,7 +71,11 @@ export abstract class LeaseCommand extends BaseCommand {
   }
 
   /** `stage` refuses a key that the commit of the begun transaction would leave out. */
-  protected async connectAsWriter(flags: LeaseFlags, argument?: string): Promise<Writer> {
+  protected async connectAsWriter(
+    flags: LeaseFlags,
+    argument?: string,
+    action?: StagedChange["action"],
+  ): Promise<Writer> {
     const { shell, words } = this;
     const holder = await this.connectAsHolder(flags, argument, { txn: "required", words });
     const { lease, known } = holder;
@@ -86,7 +91,7 @@ export abstract class LeaseCommand extends BaseCommand {
       };
     }
     const name = changeName(known ?? { ...lease, namespace: lease.namespace ?? "default" });
-    const change = { name, leaseId: lease.leaseId, location: (known ?? holder).location };
+    const change = { name, action, leaseId: lease.leaseId, location: (known ?? holder).location };
     return {
       ...holder,
       stage: (send, hasStaged) => shell.staging(lease.txnId, change, send, hasStaged),

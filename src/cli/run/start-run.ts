@@ -5,7 +5,7 @@ import type { RunKey } from "../../runner/run/acquire-keys.ts";
 import { type RunOptions, runCommandUnderLease } from "../../runner/run/run-under-lease.ts";
 import { shortLeaseText, warnOfPrefix, withWaitNotice } from "../lease/lease-notes.ts";
 import { note } from "../output/output.ts";
-import { changeCounter } from "../shell/shell.ts";
+import { afterCommit, changeCounter } from "../shell/shell.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { warnOfColon } from "./run-options.ts";
 import { type RunnerInput, withConnections } from "./runner-connections.ts";
@@ -40,6 +40,7 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
       islands,
       database,
       changeCounter,
+      afterCommit,
       call,
       env: input.env,
       commandEnvironment: (main, leases, clusterId) =>

@@ -47,16 +47,18 @@ function leaseIdOf(event: LeaseEvent): string {
 /** A program that has ended never asks which changes are its own, so its changes count as equal. */
 function withMergedChanges(events: readonly TxnEvent[], isRunning: IsRunning): TxnEvent[] {
   const merged = new Map<string, StagedChange & { count: number }>();
-  return events.flatMap((event): TxnEvent[] => {
+  // Equal changes merge into the last one, because an update cancels only an earlier removal.
+  const newestFirst = events.toReversed().flatMap((event): TxnEvent[] => {
     if (event.kind === "asked" || event.kind === "decided") merged.clear();
     if (event.kind !== "staged") return [event];
     // The outermost program stays, because no program at all would mean an unknown one.
     const by = event.by.filter((program) => program === event.by.at(-1) || isRunning(program));
     const change = { ...event, by, count: 0 };
     const text = JSON.stringify(change);
-    const first = merged.get(text) ?? change;
-    first.count += event.count ?? 1;
-    merged.set(text, first);
-    return first === change ? [change] : [];
+    const last = merged.get(text) ?? change;
+    last.count += event.count ?? 1;
+    merged.set(text, last);
+    return last === change ? [change] : [];
   });
+  return newestFirst.reverse();
 }

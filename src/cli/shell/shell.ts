@@ -2,8 +2,10 @@
 import type { Outcome } from "../../api/islands.ts";
 import { normalizeKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { droppedAttachmentText } from "../../client/calls/dropped-attachments.ts";
 import { mayHaveTakenEffect, statedOutcome } from "../../client/calls/outcome.ts";
 import { locationText, type Mode } from "../connection/mode.ts";
+import { noteOnce } from "../output/output.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { ancestors } from "./ancestors.ts";
 import { appendEvent, findLeaseEvents, readEvents } from "./history-files.ts";
@@ -12,6 +14,7 @@ import { type ShellLease, type ShellState, stateIn } from "./shell-state.ts";
 import {
   confirmedChanges,
   historyOf,
+  keysDroppingAttachments,
   type StagedChange,
   type TxnEvent,
   type TxnHistory,
@@ -94,6 +97,7 @@ export class Shell implements ShellView {
     const isLocal = txnLocalOf(txnId, this.env) ?? leases.some((lease) => lease.isLocal);
     // A store that has no part of the transaction is probably its own, under another address.
     const isPart = isLocal && parts.some((one) => one.location === location);
+    if (outcome === "commit") this.warnOfDroppedAttachments(txnId, isPart ? location : undefined);
     const programs = outcome === "rollback" ? ancestors() : [];
     const by = programs.length === 0 ? undefined : programs.slice(0, speaksForAll ? undefined : 1);
     await this.record(txnId, {
@@ -102,6 +106,14 @@ export class Shell implements ShellView {
       location: isPart ? location : undefined,
       by,
     });
+  }
+
+  /** Call after a commit, which has covered all stores unless a `location` is given. */
+  warnOfDroppedAttachments(txnId: string, location?: string): void {
+    const { staged } = this.history(txnId);
+    const committed = staged.filter((one) => location === undefined || one.location === location);
+    for (const key of keysDroppingAttachments(committed))
+      noteOnce(droppedAttachmentText(key), true);
   }
 
   /** Runs a call that stages a change, if there is a transaction. */
@@ -156,6 +168,11 @@ export class Shell implements ShellView {
 export function changeCounter(txnId: string): (leaseId: string) => number {
   const history = historyOf(readEvents(txnId, process.env));
   return (leaseId) => confirmedChanges(history, leaseId);
+}
+
+/** For `run` and `work`, which commit what their commands have staged. */
+export function afterCommit(txnId: string): void {
+  new Shell(process.env).warnOfDroppedAttachments(txnId);
 }
 
 /** The change that an enqueue or dequeue stages. */

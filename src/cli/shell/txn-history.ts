@@ -11,6 +11,8 @@ export interface StagedChange {
   readonly name: string;
   readonly leaseId?: string | undefined;
   readonly location: string;
+  /** Absent for a new state, for a message, and in the events of 0.6.0 or before. */
+  readonly action?: "remove" | "attach" | "detach" | "metadata" | undefined;
   /** Its call has an unknown outcome. */
   readonly isUnconfirmed?: true;
   readonly by: Ancestors;
@@ -108,6 +110,19 @@ export function confirmedChanges({ staged }: Readonly<TxnHistory>, leaseId: stri
   return staged
     .filter((change) => change.leaseId === leaseId && !change.isUnconfirmed)
     .reduce((sum, { count = 1 }) => sum + count, 0);
+}
+
+/** The names of the keys whose removal surely drops an attachment that is among these changes. */
+export function keysDroppingAttachments(changes: readonly StagedChange[]): string[] {
+  const removed = new Map<string | undefined, string>();
+  const attached = new Set<string | undefined>();
+  for (const { action, leaseId, name, isUnconfirmed } of changes) {
+    if (action === undefined) removed.delete(leaseId);
+    if (action === "detach") attached.delete(leaseId);
+    if (action === "remove" && !isUnconfirmed) removed.set(leaseId, name);
+    if (action === "attach" && !isUnconfirmed) attached.add(leaseId);
+  }
+  return [...attached].flatMap((leaseId) => removed.get(leaseId) ?? []);
 }
 
 /** Ignores the events of later releases. */

@@ -7,7 +7,7 @@ import { note } from "../output/output.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { workEnvironment } from "../run/run-environment.ts";
 import { type RunnerInput, withConnections } from "../run/runner-connections.ts";
-import { changeCounter } from "../shell/shell.ts";
+import { afterCommit, changeCounter } from "../shell/shell.ts";
 import type { workOptionsOf } from "./work-options.ts";
 
 interface WorkInput extends Omit<ReturnType<typeof workOptionsOf>, "database">, RunnerInput {
@@ -27,6 +27,7 @@ export function runWorker(work: WorkInput): Promise<number> {
       islands,
       database,
       changeCounter,
+      afterCommit,
       commandEnvironment: (delivery, payloadPath, transaction) =>
         workEnvironment(delivery, payloadPath, { mode, env, transaction }),
       stderrTarget: work.keepsStderr ? ownStderr() : undefined,

@@ -24,6 +24,8 @@ export interface OpenSession {
     readonly dirty: boolean;
     readonly isCommitted: boolean;
     readonly leftMs?: LeaseLeft;
+    /** Absent in a session of 0.6.0 or before. */
+    warnOfDroppedAttachments?(): void;
     atEnd(run: (leaseOver: boolean) => void): void;
   };
   readonly rollbackOnDispose: boolean;

@@ -13,7 +13,12 @@ import type { Sending, TransportCall } from "../../api/transport-call.ts";
 import { withDetails } from "../../api/with-details.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
-import type { ResolvedSessionOptions } from "../calls/client-options.ts";
+import {
+  isFirstWarning,
+  type ResolvedSessionOptions,
+  warnProgram,
+} from "../calls/client-options.ts";
+import { droppedAttachmentText } from "../calls/dropped-attachments.ts";
 import { leaseLeftIn, leftUntilAbort, unknownTimeLeft } from "../calls/holder-calls.ts";
 import { SerialQueue } from "../calls/serial-queue.ts";
 import { isUnreachable } from "../retry/failures.ts";
@@ -131,6 +136,7 @@ export class HeldLease {
   /** Errors thrown by calls under this lease, as opposed to a handler's own errors. */
   #thrown: WeakSet<object> | undefined;
   #over = false;
+  #isRemoved = false;
 
   constructor({ lockd, options }: LeaseHost, info: LeaseInfo) {
     this.lockd = lockd;
@@ -262,6 +268,7 @@ export class HeldLease {
     this.dirty = true;
     this.confirmedChanges += 1;
     this.staged = state;
+    this.#isRemoved = state.etag === "";
     this.sawState(state);
   }
 
@@ -271,6 +278,14 @@ export class HeldLease {
     this.confirmedChanges += changes;
     this.version = version;
     this.staged = { version, etag: this.etag };
+  }
+
+  /** Call after a commit; until then, an update may cancel the removal. */
+  warnOfDroppedAttachments(): void {
+    if (!this.#isRemoved || this.attached.size === 0 || this.staged === undefined) return;
+    if (!isFirstWarning(this.options, "dropped attachment")) return;
+    const message = droppedAttachmentText(JSON.stringify(this.info.key));
+    warnProgram(this.options.logger, "client.lease.attachment_dropped", message);
   }
 
   /** True once the lease was released or the session closed. */

@@ -348,6 +348,8 @@ export class Session extends StateCalls implements LeaseSession {
         if (lease.over) return;
         await releaseLease(lease, call, { rollback, triedBefore: lease.commitUnknown });
         lease.isCommitted = !rollback;
+        if (rollback || !lease.dirty) return;
+        for (const one of this.#inTransaction) one.lease.warnOfDroppedAttachments?.();
       }, call);
     } catch (error) {
       const isCutShort = signal?.aborted !== wasAborted && !isUnsent(call.sending);

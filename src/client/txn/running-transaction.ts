@@ -214,6 +214,7 @@ export class RunningTransaction implements TransactionCalls {
       });
       this.mayHaveCommitted = state === "commit";
       if (state !== "commit") throw rolledBackError(this.txnId);
+      this.warnOfDroppedAttachments();
     } finally {
       await this.end();
     }
@@ -254,6 +255,13 @@ export class RunningTransaction implements TransactionCalls {
     const call = transportOptions(client, { correlationId: this.#context.correlationId });
     const { transactions } = client.lockd;
     return { txnId: this.txnId, transactions, participants: held, expected, call };
+  }
+
+  /** Call after the commit. */
+  warnOfDroppedAttachments(): void {
+    for (const part of this.#byClient.values()) {
+      for (const lease of part.leases) lease.warnOfDroppedAttachments();
+    }
   }
 
   /** Stops all renewals. */

@@ -43,7 +43,12 @@ export function txnCalls(client: ClientBase): TxnApi {
   const decide = (state: string) => async (r: TxnDecision, o?: Call) => {
     const request = { ...requestOf(r), state, txnLocal: r.txnLocal, clusterId: r.clusterId };
     const call = client.callIn(request.txnId, o);
-    return await unknownIfAborted(call, (noted) => decideById(client.lockd, request, noted));
+    const result = await unknownIfAborted(call, (noted) =>
+      decideById(client.lockd, request, noted),
+    );
+    const committed = result.state === "commit" && client.shared.sessionsByTxn.get(r.txnId);
+    for (const { lease } of committed || []) lease.warnOfDroppedAttachments?.();
+    return result;
   };
   const apply = (state: "commit" | "rollback") => async (r: TxnApplied, o?: Call) =>
     await transactions().apply(state, requestOf(r), transportOptions(client, o));

@@ -14,7 +14,7 @@ export default class AttachmentsDeleteAll extends LeaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsDeleteAll);
-    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key, "detach");
     if (flags["dry-run"]) return await writeWouldDelete(lockd, lease, undefined, this.call);
     const send = () => lockd.attachments.deleteAll(lease, this.call);
     await writeDeleted(await stage(send, ({ deleted }) => deleted > 0));

@@ -21,7 +21,7 @@ export default class AttachmentsDelete extends LeaseCommand {
 
   override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsDelete);
-    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key, "detach");
     const selector = selectorInput(flags);
     if (flags["dry-run"]) return await writeWouldDelete(lockd, lease, selector, this.call);
     const request = { ...lease, ...selector };

@@ -37,7 +37,7 @@ export default class AttachmentsPut extends LeaseCommand {
     }
     noteFileAsData(data);
     const limit = flags["max-bytes"];
-    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key);
+    const { lockd, lease, stage } = await this.connectAsWriter(flags, args.key, "attach");
     const request = {
       ...lease,
       name: flags.name,

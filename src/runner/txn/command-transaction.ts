@@ -51,6 +51,7 @@ export interface TransactionDependencies {
   readonly directory: string;
   /** Counts the confirmed changes that nested commands have made under each lease. */
   readonly changeCounter?: ((txnId: string) => (leaseId: string) => number) | undefined;
+  readonly afterCommit?: ((txnId: string) => void) | undefined;
 }
 
 export class CommandTransaction extends DelegatedTransaction {
@@ -121,7 +122,11 @@ export class CommandTransaction extends DelegatedTransaction {
    */
   async commitUnder(held: FencedLease, options: CommitOptions): Promise<void> {
     // The store checks every key when it prepares.
-    if (this.#sql?.isBegun) return await this.#sql.commit();
+    await (this.#sql?.isBegun ? this.#sql.commit() : this.#commitKeys(held, options));
+    this.#deps.afterCommit?.(this.txnId);
+  }
+
+  async #commitKeys(held: FencedLease, options: CommitOptions): Promise<void> {
     const renew = (limitMs: number) => {
       void this.nested.assertHeld().catch(() => {});
       return held.renew(AbortSignal.timeout(limitMs));

@@ -87,6 +87,7 @@ export class RunningDatabaseTransaction<Handle>
     if (this.#following === undefined) return await super.commit();
     try {
       await this.sqlTransaction.commit();
+      for (const one of this.#following) one.warnOfDroppedAttachments();
     } finally {
       // A store that holds nothing may still have an enqueue or acquire of unknown outcome.
       const isFollowing = (one: RunningTransaction) => this.#following?.includes(one) === true;
