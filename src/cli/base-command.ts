@@ -5,7 +5,7 @@ import { Config } from "@oclif/core/config";
 import { parse } from "@oclif/core/parser";
 import { printJson } from "../api/json-text.ts";
 import { UsageError } from "../api/usage-error.ts";
-import { parseSwitch } from "../platform/values.ts";
+import { firstGiven, parseSwitch } from "../platform/values.ts";
 import { isWindows, notOnWindows } from "../platform/windows.ts";
 import { refuseBytes } from "../runner/process/raw-bytes.ts";
 import { interruption } from "../runner/process/signals.ts";
@@ -123,6 +123,25 @@ function retryModeOf(id: string, typed: ReadonlySet<string>): ConnectInput["retr
   // probe down.
   if (/^(check:|doctor$)/.test(id)) return typed.has("retries") ? "always" : undefined;
   return longRunningCommands.has(id) || id.startsWith("tc:") ? "if-configured" : "always";
+}
+
+/** Without `--namespace`, these mean all namespaces, or one that no server's setting changes. */
+const withoutDefaultNamespace =
+  /^(backup|bench|top|tui|dev|check:server|index:rebuild|(auth|tc|txn):.*)$/;
+
+function usesDefaultNamespace(
+  id: string,
+  defined: Interfaces.FlagInput,
+  flags: Readonly<Record<string, unknown>>,
+): boolean {
+  if (defined.namespace === undefined || withoutDefaultNamespace.test(id)) return false;
+  if (id === "watch" && (flags.all || flags.txn)) return false;
+  const { env } = process;
+  // The flag of a queue's commands has two variables, so the parser reads neither.
+  const inherited = defined.namespace.env
+    ? []
+    : [env.LOCKD_QUEUE_NAMESPACE, env.LOCKD_CLIENT_NAMESPACE];
+  return firstGiven(String(flags.namespace ?? ""), ...inherited) === undefined;
 }
 
 export interface CommandContext {
@@ -258,6 +277,7 @@ export abstract class BaseCommand extends Command {
       typed,
       env: process.env,
       commandId: id,
+      usesDefaultNamespace: usesDefaultNamespace(id, defined, flags),
       isLongRunning,
       onNewStore: this.#newStoreNote.onNewStore,
       retryMode,

@@ -176,6 +176,17 @@ function noteDefaultStore(input: ConnectInput, config: LoadedConfig, mode: Mode)
   noteEnvFile(input.env, /^LOCKD_(STORE|CONFIG|CONFIG_DIR|CONTEXT|CLIENT_(STORE|SERVER|ISLAND))$/);
 }
 
+/** Only a server applies `default-namespace`, so the same name is another key while it runs. */
+function warnOfDefaultNamespace(input: ConnectInput, config: LoadedConfig): void {
+  const name = firstGiven(
+    input.env.LOCKD_DEFAULT_NAMESPACE,
+    serverValue(config, "default-namespace"),
+  );
+  if (!input.usesDefaultNamespace || name === undefined || /^default$/i.test(name)) return;
+  const problem = `without a server, default-namespace is ignored: this uses default, not ${name}`;
+  warnOfTarget(input, `${problem}; name one with --namespace or LOCKD_CLIENT_NAMESPACE`);
+}
+
 function warnOfTarget(input: ConnectInput, warning: string | undefined): void {
   if (warning === undefined) return;
   if (input.typed.has("json") && input.isLongRunning !== true) {
@@ -231,6 +242,7 @@ async function openInline(
     },
     onRouteKind: (kind) => {
       inline = kind === "inline";
+      if (inline) warnOfDefaultNamespace(input, config);
     },
     onRoute: log && ((text) => log("debug", `client.route ${text}`)),
     onSweepFailure: (error) => log?.("warn", `sweeper.failed ${describeFailure(error).detail}`),

@@ -25,6 +25,8 @@ export interface ConnectInput {
   readonly env: NodeJS.ProcessEnv;
   /** Such as `queue:purge`. */
   readonly commandId?: string;
+  /** True if the command works in one namespace, and nothing names it. */
+  readonly usesDefaultNamespace?: boolean;
   /** True for commands that may also present a coordinator's client bundle, and prefer it. */
   readonly takesTcBundle?: boolean;
   /**

@@ -65,6 +65,12 @@ export async function serve(input: ServeInput): Promise<number> {
   for (const key of ignoredSettings(input.flags, env, config)) {
     telemetry.warn("cli.root", "config.no_effect", { key });
   }
+  if (!/^(default)?$/i.test(options.defaultNamespace.trim())) {
+    telemetry.warn("cli.root", "config.default_namespace", {
+      problem: "the library and commands without a server use default, so a name has two holders",
+      fix: "replace default-namespace with LOCKD_CLIENT_NAMESPACE and the namespace option",
+    });
+  }
   const print =
     files === undefined
       ? input.announce
