@@ -58,6 +58,7 @@ export const slowFiles = [
   "test/engine/transactions/crash.test.ts",
   "test/engine/transactions/large.test.ts",
   "test/client/transports/http/node-library.test.ts",
+  "test/features/query/laws/laws.test.ts",
   "test/features/query/storage/engine-commits.test.ts",
   "test/features/query/storage/index-equals-scan.test.ts",
   "test/features/query/storage/limits.test.ts",
