@@ -112,8 +112,9 @@ export class Shell implements ShellView {
   warnOfDroppedAttachments(txnId: string, location?: string): void {
     const { staged } = this.history(txnId);
     const committed = staged.filter((one) => location === undefined || one.location === location);
-    for (const key of keysDroppingAttachments(committed))
+    for (const key of keysDroppingAttachments(committed)) {
       noteOnce(droppedAttachmentText(key), true);
+    }
   }
 
   /** Runs a call that stages a change, if there is a transaction. */

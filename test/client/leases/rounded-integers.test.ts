@@ -13,6 +13,14 @@ test.each<[string, (client: LockdClient) => Promise<unknown>]>([
     (client) => client.acquireForUpdate("k", async (key) => key.save(await key.state.json())),
   ],
   [
+    "a row of a query",
+    async (client) => {
+      for await (const { key, doc } of await client.query({ return: "documents" })) {
+        await client.withLease(key, async (lease) => lease.save(await doc.json()));
+      }
+    },
+  ],
+  [
     "a transaction",
     (client) =>
       client.transaction(async (tx) => {

@@ -73,7 +73,8 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
     const call = transportOptions(this, o);
     const request = this.#request(r);
     if (r.return !== "documents") return keysResult(await queries.keys(request, call));
-    return new DocumentRowStream(await queries.documents(request, call), request.namespace ?? "");
+    const documents = await queries.documents(request, call);
+    return new DocumentRowStream(documents, request.namespace ?? "", this.options);
   }
 
   async *queryAll(
@@ -164,8 +165,10 @@ function configState(result: ConfigResult) {
 class DocumentRowStream implements DocumentRows {
   readonly namespace: string;
   readonly #documents: QueryDocuments;
+  readonly #reader: object;
 
-  constructor(documents: QueryDocuments, namespace: string) {
+  constructor(documents: QueryDocuments, namespace: string, reader: object) {
+    this.#reader = reader;
     this.#documents = documents;
     this.namespace = namespace;
   }
@@ -185,7 +188,11 @@ class DocumentRowStream implements DocumentRows {
   async *[Symbol.asyncIterator](): AsyncGenerator<QueryRow> {
     try {
       for await (const { namespace, key, version, doc } of this.#documents) {
-        const body = new ReadOnceBody(doc, doc instanceof Uint8Array ? doc.length : -1);
+        const body = new ReadOnceBody(
+          doc,
+          doc instanceof Uint8Array ? doc.length : -1,
+          this.#reader,
+        );
         yield { namespace, key, ...(version === 0 ? {} : { version }), doc: body };
         // A caller that kept the document now gets an error instead of the next row's bytes.
         await body.close();
