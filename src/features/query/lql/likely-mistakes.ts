@@ -51,7 +51,7 @@ const assignedName: NameRules = [
 
 function inNames(path: Path, rules: NameRules, report: Report): void {
   for (const segment of path) {
-    if (segment.kind !== "name") continue;
+    if (segment.kind !== "name" || !/\W/.test(segment.name)) continue;
     for (const [pattern, advice] of rules) {
       if (!pattern.test(segment.name)) continue;
       report(`name ${pattern}`, `${shown(segment.name)} is read as the name of a field; ${advice}`);
