@@ -136,7 +136,8 @@ export class HeldLease {
   /** Errors thrown by calls under this lease, as opposed to a handler's own errors. */
   #thrown: WeakSet<object> | undefined;
   #over = false;
-  #isRemoved = false;
+  /** True if a removal is staged, whose commit drops all attachments. */
+  isRemoved = false;
 
   constructor({ lockd, options }: LeaseHost, info: LeaseInfo) {
     this.lockd = lockd;
@@ -268,7 +269,7 @@ export class HeldLease {
     this.dirty = true;
     this.confirmedChanges += 1;
     this.staged = state;
-    this.#isRemoved = state.etag === "";
+    this.isRemoved = state.etag === "";
     this.sawState(state);
   }
 
@@ -282,7 +283,7 @@ export class HeldLease {
 
   /** Call after a commit; until then, an update may cancel the removal. */
   warnOfDroppedAttachments(): void {
-    if (!this.#isRemoved || this.attached.size === 0 || this.staged === undefined) return;
+    if (!this.isRemoved || this.attached.size === 0 || this.staged === undefined) return;
     if (!isFirstWarning(this.options, "dropped attachment")) return;
     const message = droppedAttachmentText(JSON.stringify(this.info.key));
     warnProgram(this.options.logger, "client.lease.attachment_dropped", message);

@@ -131,14 +131,14 @@ async function isInCommittedState(
   if (staged === undefined) return undefined;
   const { version, stateEtag = "" } = await lockd.describe({ namespace, key }, limit.left);
   // A retention may have deleted the key's record after our removal.
-  const isRemoval = staged.etag === "" && attached.size === 0;
+  const isRemoval = lease.isRemoved || (staged.etag === "" && attached.size === 0);
   if (isRemoval && version === 0 && (info.version ?? 0) > 0) return undefined;
   if (version < staged.version) return false;
   // Later holders reach a higher version with or without our change.
   if (version > staged.version) return isEndedByUs || undefined;
   // The same version with another content was committed by somebody else.
   if (stateEtag !== staged.etag && knowsState) return false;
-  if (attached.size === 0) return true;
+  if (isRemoval || attached.size === 0) return true;
   // Attachments that somebody else committed have other ids or other bytes.
   const all = { namespace, key, public: true };
   const { attachments } = await lockd.attachments.list(all, limit.left);

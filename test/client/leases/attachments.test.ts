@@ -153,6 +153,17 @@ describe("staged attachments and a lease that is gone", () => {
     expect(await body.text()).toBe("mine");
   });
 
+  it("do not make a committed removal, which drops them, count as lost", async () => {
+    const { client, lockd, clock } = sessionFixture();
+    await (await client.acquire(request)).saveAndRelease("a state");
+    const session = await client.acquire(request);
+    await session.remove();
+    await session.attachments.attach({ name: "f", body: "mine" });
+    lockd.lose("release", lostResponse()).fail("release", leaseRequired);
+    await advancing(clock, session.release(), 10);
+    expect((await client.get("orders/1")).exists).toBe(false);
+  });
+
   it("of a lease obtained elsewhere are found committed without its etag", async () => {
     const { client, lockd, clock } = sessionFixture();
     const first = await client.acquire(request);
