@@ -13,6 +13,7 @@ test.each([
   [1, `${acquire}; ${put}; lockd remove; lockd release`],
   [1, `eval "$(lockd txn begin)"; ${acquire}; ${drop}; lockd txn commit; lockd release`],
   [1, `lockd run k -- sh -ec '${drop}; lockd update --metadata-only --query-hidden'`],
+  [1, `lockd enqueue q x; lockd work q --max 1 --transaction -- sh -ec '${acquire}; ${drop}'`],
   [0, `${acquire}; ${drop}; lockd set /a=1; lockd release`],
   [0, `${acquire}; ${drop}; lockd release --rollback`],
   [0, `${acquire}; ${put}; lockd attachments delete --name a; lockd remove; lockd release`],

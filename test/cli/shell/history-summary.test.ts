@@ -11,3 +11,11 @@ test("a summary knows whether an update or a removal came last", () => {
   expect(keysDroppingAttachments(historyOf(kept).staged)).toEqual([]);
   expect(keysDroppingAttachments(historyOf(dropped).staged)).toEqual(["k"]);
 });
+
+test("a change of unknown outcome does not prove that an attachment is dropped", () => {
+  const remove = { action: "remove", name: "k", leaseId: "l", location: "here", by: [] } as const;
+  const attach = { ...remove, action: "attach" } as const;
+  expect(keysDroppingAttachments([remove, attach])).toEqual(["k"]);
+  expect(keysDroppingAttachments([{ ...remove, isUnconfirmed: true }, attach])).toEqual([]);
+  expect(keysDroppingAttachments([remove, { ...attach, isUnconfirmed: true }])).toEqual([]);
+});

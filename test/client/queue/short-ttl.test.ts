@@ -20,3 +20,10 @@ test.for(Object.entries(ways))("%s warns once of a delay beyond the TTL", async 
   await send(lockd, ttlMs);
   expect(warn.mock.calls).toEqual([[expect.stringContaining("never delivered"), "LockdWarning"]]);
 });
+
+test("each queue gets its own warning", async () => {
+  using warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  await using lockd = await openLockd({ store: "mem://" });
+  for (const queue of ["a", "b", "a"]) await lockd.enqueue(queue, "x", { ttlMs, delayMs: ttlMs });
+  expect(warn).toHaveBeenCalledTimes(2);
+});

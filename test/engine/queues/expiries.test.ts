@@ -78,6 +78,28 @@ test("an occurrence that its schedule's TTL drops counts", async () => {
   expect(lines).toEqual(["jobs 1"]);
 });
 
+test("an occurrence that is skipped for an overlap does not count", async () => {
+  const { engine, clock, lines, take } = setUp();
+  const options = { cron: "0 * * * *", ttlMs: 86_400_000, noOverlap: true };
+  await engine.schedules.add({ name: "s", queue, ...options });
+  await clock.advance(3_600_000);
+  const [first] = await take();
+  await engine.queues.nack({ ...first, delaySeconds: 7_200 });
+  await clock.advance(3_600_000);
+  expect(await take()).toEqual([]);
+  await engine.close();
+  expect(lines).toEqual([]);
+});
+
+test("queues of the same name in two namespaces have separate counts", async () => {
+  const { engine, clock, lines, put, sweep } = setUp();
+  for (const namespace of ["a", "b"]) await put({ namespace });
+  await clock.advance(1_000);
+  await sweep();
+  await engine.close();
+  expect(lines).toEqual(["jobs 1", "jobs 1"]);
+});
+
 test("too many queues share a count, until the quiet ones are forgotten", () => {
   const { clock, telemetry, lines } = setUp();
   // The manual clock would take seconds for this many timers.
