@@ -72,7 +72,7 @@ export const errorRegistry = {
   // 400: the request itself is wrong; nothing was changed.
   invalid_body: rejected(
     "the JSON is malformed, too large or has an unknown field",
-    "send exactly one JSON value of the documented shape",
+    "correct what the message names; a body is one JSON value of the documented shape",
   ),
   invalid_namespace: rejected(
     "the namespace is malformed or reserved",

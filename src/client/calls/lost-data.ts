@@ -41,7 +41,7 @@ export function warnOfLostData(
     if (kind === "integer") {
       if (!mayBeRounded || !rounded.get(stored.replace("-", ""))) return;
       roundedIntegers.set(options, "warned");
-      reason = "JavaScript has rounded it; change the state with mutate, or store it as a text";
+      reason = "JavaScript has rounded it; change the state with mutate, which keeps all digits";
     }
     if (!isFirstWarning(options, `${kind} in ${place}`.toLowerCase())) return;
     const where = `${name}${pathText(path)} in ${place}`;

@@ -43,7 +43,7 @@ test.each<[string, (client: LockdClient) => Promise<unknown>]>([
   await change(client);
   expect(warnings).toEqual([
     "state.id in namespace default is stored as 1234567890123456800, because JavaScript has " +
-      "rounded it; change the state with mutate, or store it as a text",
+      "rounded it; change the state with mutate, which keeps all digits",
   ]);
 });
 

@@ -40,18 +40,19 @@ const anyName: NameRules = [
 
 const mutatedName: NameRules = [
   ...anyName,
-  [/=/, 'rm: takes no value, and a text that ends in ++ or -- needs quotes: /v="C++"'],
+  [/=/, 'quote a text that ends in ++ or --, as in /v="C++", and give rm: only a path'],
+  [/^$/, "check for an empty variable in the path, and write ~1 for a slash in a name"],
 ];
 
 /** For the name just before `=`. Elsewhere, a name such as `C++` is no sign of a mistake. */
 const assignedName: NameRules = [
-  [/^-$/, appendAdvice],
-  [/.[-+*]$/, "to add or subtract, write /n=+5 or /n=-5"],
+  [/^-$|\[\]\+$/, appendAdvice],
+  [/(?<!^|\[\])[-+*]$/, "to add or subtract, write /n=+5 or /n=-5"],
 ];
 
 function inNames(path: Path, rules: NameRules, report: Report): void {
   for (const segment of path) {
-    if (segment.kind !== "name" || !/\W/.test(segment.name)) continue;
+    if (segment.kind !== "name" || /^\w+$/.test(segment.name)) continue;
     for (const [pattern, advice] of rules) {
       if (!pattern.test(segment.name)) continue;
       report(`name ${pattern}`, `${shown(segment.name)} is read as the name of a field; ${advice}`);
@@ -59,8 +60,8 @@ function inNames(path: Path, rules: NameRules, report: Report): void {
   }
 }
 
-/** Signed texts that are common where no number is: `+02:00`, `-5 °C`, `+1 555 0100`. */
-const signedText = /^[+-][\d.]+[-: (/a-df-z]/i;
+/** Time zones and phone numbers, such as `+02:00` and `+1 555 0100`. */
+const signedText = /^[+-]\d\d:\d\d$|^\+\d[-\d ()]{8,20}$/;
 
 function inMutation(mutation: Mutation, value: string | undefined, report: Report): void {
   inNames(mutation.path, mutatedName, report);

@@ -198,7 +198,9 @@ function selectorOf(query: Query, body: Readonly<Record<string, unknown>>): unkn
 function isCondition([name, value]: readonly [string, unknown]): boolean {
   if (name.startsWith("/")) return true;
   const isBlank = typeof value === "string" ? value.trim() === "" : isEmpty(value);
-  return !isBlank && (startsAddress(name) || /^(lql|q|query|where|filter|selectors?)$/i.test(name));
+  // Some HTTP clients put an object into a URL as eq[field]=/status.
+  const [word = ""] = name.split("[", 1);
+  return !isBlank && (startsAddress(word) || /^(lql|q|query|where|filter|selectors?)$/i.test(word));
 }
 
 function isEmpty(selector: unknown): boolean {

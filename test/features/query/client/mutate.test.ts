@@ -60,6 +60,17 @@ describe("likely mistakes", () => {
     );
   });
 
+  it("a selector in the place of a query's options is refused", async () => {
+    const { client } = warned();
+    const misplaced = { limit: 5, eq: { field: "/status", value: "done" } };
+    await expect(client.query(misplaced)).rejects.toThrow("write { selector:");
+    await expect(client.queryAll(misplaced)[Symbol.asyncIterator]().next()).rejects.toThrow(
+      "write { selector:",
+    );
+    const withSettings = { limit: 5, prefix: "shop" };
+    expect((await client.query(withSettings)).keys).toEqual([]);
+  });
+
   it("documents warn once in a process", () => {
     using emitted = vi.spyOn(process, "emitWarning");
     for (const lql of ["/'a'=1", "/'b'=1"]) new Document().mutate(lql);

@@ -36,6 +36,8 @@ const exceptions: [name: string, example: () => unknown, result: unknown][] = [
   ["null", () => finds(null, "/v!=null"), true],
   ["three equals signs", () => finds("=b", "/v===b"), true],
   ["empty `or`", () => matchSelector({ or: [] }, {}), true],
+  ["ignored conditions", () => matchSelector({ not: {}, exists: "" }, {}), true],
+  ["blanks between clauses", () => finds(1, "/v!=1 /b=2"), true],
   ["shared alternatives", () => finds(1, `${either(1, 2)}\n${either(3, 4)}`), true],
   ["end of a day", () => finds("2025-03-01T10:00:00Z", "/v<=2025-03-01"), false],
   ["large integers", () => modified('{"v":9007199254740993}'), '{"v":9007199254740992,"n":1}'],

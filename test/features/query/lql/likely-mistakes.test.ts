@@ -16,8 +16,11 @@ test.each([
   ["/balance+=5", "/n=+5"],
   ["/a{/n++,/balance -= 5}", '"balance -"'],
   ["/v=C++", '"v=C"'],
-  ["/url=https://example.com/C++", '"url=https:"'],
-  ["rm:/status=done", "rm: takes no value"],
+  ["/dir=src/C++", '"dir=src"'],
+  ["rm:/status=done", "give rm: only a path"],
+  ["/items//sku=b", "empty variable"],
+  ["/tags[]+=c", "cannot append"],
+  ["/n=+5 EUR", "nothing is added"],
   ["/items[0]/sku=b,/items[1]/sku=c", '"items[0]"'],
   ["rm:/tags[-1]", "/tags/0"],
   ['/"a b"/c=1', "no quotes"],
@@ -37,7 +40,7 @@ test.each([
 test.each([
   "/hosts/a.example.com=up,/tags[]=x,/langs/C++/stars=5,/grades/A+++,rm:/id-",
   '/v=3.10,/n="42",/t="-2.50",/ok="true",/zip="01234",/v="C++",/b=YQ==',
-  '/n="+",/n="+-5",/tz=+02:00,/t=-5 °C,/phone=+1 555 0100,/flag=--force',
+  '/n="+",/n="+-5",/tz=+02:00,/t="-5 °C",/phone=+1 555 0100,/flag=--force',
   'time:/at="2025-03-01T10:00:00Z",file:/f=-,/gone=null',
 ])("the mutations %s get none", (lql) => {
   expect(ofMutations(lql)).toEqual([]);

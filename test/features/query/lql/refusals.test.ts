@@ -32,7 +32,16 @@ describe("a place outside an array", () => {
 
 describe("a malformed amount", () => {
   const numeric = ["+-5", "--5", "-+5", "-.50", "+5.", "+05", "+ 5", "+1,50", "+1e999", "+−5"];
-  const others = ["+5 EUR", "-€5", "+'5'", "+$amount", "+undefined", "-null", "+[object Promise]"];
+  const others = [
+    "+5 EUR",
+    "-€5",
+    "−5",
+    "+'5'",
+    "+$amount",
+    "+undefined",
+    "-null",
+    "+[object Promise]",
+  ];
 
   test.each([...numeric, ...others])("%s replaces anything but a number", (amount) => {
     const lql = [`/n=${amount}`];
@@ -94,10 +103,15 @@ describe("operators of other languages", () => {
     "open and not exists{/age}",
     "open AND not.eq{f=/a,v=1}",
     "open AND age > 30",
+    "open AND NOT (user/age>30)",
     "open OR /first name=Ada",
   ])("/s!=%s needs quotes", (value) => {
     expect(() => parseSelector(`/s!=${value}`)).toThrow(/; write .*quote/);
     expect(parseSelector(`/s!="${value}"`).not?.eq?.value).toBe(value);
+  });
+
+  test("OR after a quoted value gets the same advice, because a comma would mean AND", () => {
+    expect(() => parseSelector('/s="a" OR /s="b"')).toThrow("for either");
   });
 
   test.each([

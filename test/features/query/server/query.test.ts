@@ -102,6 +102,7 @@ describe("keys", () => {
   test.each<[string, unknown]>([
     ["?/status=open", undefined],
     ["?%2Fn%3E5", undefined],
+    ["?eq[field]=/status&eq[value]=open", undefined],
     ["?lql=/status=open", undefined],
     ["?return=documents", { lql: "/status=open" }],
     ["", JSON.parse(open)],

@@ -16,11 +16,10 @@ export function syntaxError(piece: Piece, problem: string, rightForm: string): L
   return new LqlSyntaxError(message, { position: piece.at });
 }
 
-export const amountAdvice = 'write +5, -5 or -0.50 to add, or quotes to set a text: /a="+-5"';
+export const amountAdvice = "write +5, -5 or -0.50 to add, or quote the value to set a text";
 
 export const appendAdvice =
-  "mutations cannot append, so write the whole array, with modify in a program or with " +
-  `lockd get | jq '.tags += ["c"]' | lockd update`;
+  "mutations cannot append, so write the whole array with update or modify";
 
 /** Expressions per request, counting each item of a block. All are held in memory. */
 export const mutationsMax = 10_000;

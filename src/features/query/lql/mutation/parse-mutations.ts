@@ -220,7 +220,9 @@ function simpleMutation(
   }
   if (isIncrement(value.text)) {
     const delta = value.text.replace(/^\+/, "");
-    if (Number(delta) === 0) throw syntaxError(value, "adding zero changes nothing", "/n=+1");
+    if (Number(delta) === 0) {
+      throw syntaxError(value, "adding zero changes nothing", "no mutation for such an amount");
+    }
     return { kind: "add", path, delta };
   }
   const json = inferredJson(value);
@@ -229,7 +231,7 @@ function simpleMutation(
 }
 
 /** A sign, and then a digit before any letter, or what a missing or unexpanded variable leaves. */
-const amountLike = /^[+-]([-+−\s.,"'(\p{Sc}]*\d|\$|(undefined|null|None|\[object \w+\])$)/u;
+const amountLike = /^[-+−]([-+−\s.,"'(\p{Sc}]{0,40}\d|\$|(undefined|null|None|\[object \w+\])$)/u;
 
 /** `+3`, `-0.5`: unquoted, signed, and a number. */
 function isIncrement(text: string): boolean {

@@ -134,11 +134,11 @@ function readShorthand(text: string, at: number): AddressedClause {
     throw syntaxError(`${shown(text)} has no value; the empty text is ${form}`, valueAt);
   }
   const literal = literalOf(written);
+  if (!literal?.quoted) refuseForeignOperators(operator + rest, at + operatorAt);
   if (literal === undefined) {
     const behind = valueAt + quoteEnd(written, 0) + 1;
     throw syntaxError("nothing may follow a quoted value but a comma or a newline", behind);
   }
-  if (!literal.quoted) refuseForeignOperators(operator + rest, at + operatorAt);
   const order = orders[operator];
   if (order === undefined) {
     const links: ClauseAddress["links"] = operator === "!=" ? [{ kind: "not" }] : [];
@@ -155,7 +155,8 @@ const joinedClause = new RegExp(
 );
 
 /** These words are rare in prose, so the path after them may lack its slash or contain blanks. */
-const joinedComparison = /\s(AND|OR|&&|\|\|) +[\w.]+ *!?[=<>]|\s(AND|OR) +\/[^=<>]{1,200}[=<>]/;
+const joinedComparison =
+  /\s(AND|OR|&&|\|\|) +(NOT +)?\(*[\w./]+ *!?[=<>]|\s(AND|OR) +\/[^=<>]{1,200}[=<>]/;
 
 /**
  * Operators of other languages would become part of the value, so that `!=` finds every document.
