@@ -150,7 +150,8 @@ function readShorthand(text: string, at: number): AddressedClause {
 
 /** A further clause after `and`, `or`, `&&` or `||`. The bounds keep the search linear. */
 const joinedClause = new RegExp(
-  String.raw`(\s(and|or)[\s(]|&&|\|\|)([\s(!]|not\s){0,40}(/[^\s=<>]{1,200} *!?[=<>]|${clauseHead})`,
+  String.raw`(\s(and|or)[\s(]|&&|\|\|)([\s(!]|not\s){0,40}` +
+    String.raw`(/[^\s=<>]{1,200} *!?[=<>]|${clauseHead})`,
   "i",
 );
 
