@@ -132,7 +132,8 @@ export function httpQueryCases(http: HttpFixture): void {
     expect(await dataset.keys(param, done)).toEqual(["a"]);
     expect(await dataset.keys("&eq.field=/status&eq.value=open")).toEqual(["a"]);
     expect(await dataset.keys("&eq%7Bfield=/status,value=open%7D=")).toEqual(["a"]);
-    expect(await dataset.keys("&/status=open")).toEqual(["a", "b"]);
+    expect(await dataset.keys("&/status=open")).toBe("400 invalid_selector");
+    expect(await dataset.keys("&unknown=open")).toEqual(["a", "b"]);
     expect(await dataset.keys("&selector=/status=open")).toBe("400 invalid_selector");
     expect(await dataset.keys("&return=rows")).toBe("400 invalid_return");
     expect(await dataset.keys("&refresh=now")).toBe("400 invalid_refresh");
