@@ -70,7 +70,10 @@ export function enqueueOptionsOf(flags: ParsedFlags<typeof enqueueFlags>): Enque
   const delay = delaySeconds(flags.delay, "--delay");
   const ttlSeconds = lifetimeSeconds(flags.ttl, "--ttl");
   if (expiresBeforeDue({ delay, ttl: ttlSeconds })) {
-    note("warning: --ttl counts from now and ends before --delay; the message is never delivered");
+    note(
+      "warning: --ttl counts from now and ends before --delay; the message is never delivered; " +
+        "add the delay to --ttl",
+    );
   }
   return {
     payloadContentType: firstGiven(flags["content-type"]),
