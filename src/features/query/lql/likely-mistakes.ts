@@ -5,6 +5,7 @@ import { amountAdvice, appendAdvice, unquoted } from "./mutation/lql-text.ts";
 import type { Mutation } from "./mutation/mutation.ts";
 import type { WrittenMutations } from "./mutation/parse-mutations.ts";
 import { type Path, parsePath, printPath } from "./path.ts";
+import { splitExpressions } from "./selector/clause-text.ts";
 import { parseSelector } from "./selector/parse-selector.ts";
 import { shown, termNames } from "./selector/selector.ts";
 
@@ -40,6 +41,7 @@ const anyName: NameRules = [
 
 const mutatedName: NameRules = [
   ...anyName,
+  [/[ ;]$/, "separate mutations with a comma"],
   [/=/, 'quote a text that ends in ++ or --, as in /v="C++", and give rm: only a path'],
   [/^$/, "check for an empty variable in the path, and write ~1 for a slash in a name"],
 ];
@@ -47,17 +49,28 @@ const mutatedName: NameRules = [
 /** For the name just before `=`. Elsewhere, a name such as `C++` is no sign of a mistake. */
 const assignedName: NameRules = [
   [/^-$|\[\]\+$/, appendAdvice],
-  [/(?<!^|\[\])[-+*]$/, "to add or subtract, write /n=+5 or /n=-5"],
+  [/(?<!^|\[\])[-+*]$/, "to add or subtract, write /n=+5 or /n=-5; nothing appends"],
+  [/[:!<>]$/, "a mutation has no other operator than =, ++ and --"],
 ];
 
 function inNames(path: Path, rules: NameRules, report: Report): void {
   for (const segment of path) {
     if (segment.kind !== "name" || /^\w+$/.test(segment.name)) continue;
-    for (const [pattern, advice] of rules) {
-      if (!pattern.test(segment.name)) continue;
-      report(`name ${pattern}`, `${shown(segment.name)} is read as the name of a field; ${advice}`);
-    }
+    const [pattern, advice] = rules.find(([form]) => form.test(segment.name)) ?? [];
+    if (pattern === undefined) continue;
+    report(`name ${pattern}`, `${shown(segment.name)} is read as the name of a field; ${advice}`);
   }
+}
+
+/** A further expression behind something that separates none, as in `/a=1;/b=2`. */
+const furtherExpression = /[\s;&|]\/[\w/]{1,200}(!?[=<>]|\+\+)|\s(AND|OR) \//;
+
+function inSeparators(text: string, report: Report): void {
+  if (!furtherExpression.test(text)) return;
+  const outsideQuotes = text.replace(/\\./g, "").replace(/"[^"]*"?|(?<!\w)'[^']*'?/g, "");
+  if (!furtherExpression.test(outsideQuotes)) return;
+  const advice = "separate expressions with a comma, or quote the value";
+  report("separator", `no second expression is read in ${shown(text)}; ${advice}`);
 }
 
 /** Time zones and phone numbers, such as `+02:00` and `+1 555 0100`. */
@@ -74,6 +87,11 @@ function inMutation(mutation: Mutation, value: string | undefined, report: Repor
     const result = `${printPath(path)} is set to the text ${shown(value)}, and nothing is added`;
     report(isBareSign ? "bare sign" : "amount", `${result}; ${amountAdvice}`);
   }
+  if (/^\.\d+$/.test(value)) {
+    const result = `${printPath(path)} is set to the text ${shown(value)}`;
+    report("no leading digit", `${result}; write a number as 0.50, or quote the text`);
+  }
+  inSeparators(value, report);
   // Quotes are the only way to set a negative number.
   const text = /^["-]/.test(json) ? undefined : unquoted(value);
   if (text === undefined || text === String(JSON.parse(json))) return;
@@ -112,6 +130,9 @@ function inSelector({ selector, texts }: WrittenSelector, report: Report): void 
   };
   // The query itself refuses what cannot be read here, with a better message.
   orUndefined(() => visit(selector, false));
+  for (const { text } of orUndefined(() => splitExpressions(texts.join("\n"))) ?? []) {
+    if (text.startsWith("/")) inSeparators(text, report);
+  }
   if (texts.length > 1 && texts.filter(hasAlternatives).length > 1) {
     report(
       "alternatives",

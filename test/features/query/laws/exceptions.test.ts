@@ -27,6 +27,7 @@ const either = (a: number, b: number) => `or.eq{f=/v,v=${a}},or.eq{f=/v,v=${b}}`
 const exceptions: [name: string, example: () => unknown, result: unknown][] = [
   ["leading sign", () => mutated(10, "/v=-5"), { v: 5 }],
   ["sign without an amount", () => mutated(10, "/v=+,/w=+-5"), { v: "+", w: "+-5" }],
+  ["not quite a number", () => mutated(10, "/v=.50,/w="), { v: ".50", w: "" }],
   ["trailing `++` or `--`", () => mutated("C", "/v=C++"), { v: "C", "v=C": 1 }],
   ["literal names", () => mutated(1, "/v+=5,/v[0]=b"), { v: 1, "v+": 5, "v[0]": "b" }],
   ["quoted numbers", () => mutated("", '/v="3.10",/w="True"'), { v: 3.1, w: true }],
@@ -37,7 +38,7 @@ const exceptions: [name: string, example: () => unknown, result: unknown][] = [
   ["three equals signs", () => finds("=b", "/v===b"), true],
   ["empty `or`", () => matchSelector({ or: [] }, {}), true],
   ["ignored conditions", () => matchSelector({ not: {}, exists: "" }, {}), true],
-  ["blanks between clauses", () => finds(1, "/v!=1 /b=2"), true],
+  ["other separators", () => finds(1, "/v!=1 /b=2"), true],
   ["shared alternatives", () => finds(1, `${either(1, 2)}\n${either(3, 4)}`), true],
   ["end of a day", () => finds("2025-03-01T10:00:00Z", "/v<=2025-03-01"), false],
   ["large integers", () => modified('{"v":9007199254740993}'), '{"v":9007199254740992,"n":1}'],

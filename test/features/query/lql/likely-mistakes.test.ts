@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { mutationInput } from "../../../../src/features/query/client/mutate-local.ts";
 import { likelyMistakes } from "../../../../src/features/query/lql/likely-mistakes.ts";
 import { parseSelector } from "../../../../src/features/query/lql/selector/parse-selector.ts";
+import { finishes, hugeSize } from "./not-quadratic.ts";
 
 const ofMutations = (lql: string) => [...mutationInput(lql, "allow").mistakes.values()];
 
@@ -33,6 +34,13 @@ test.each([
   ["/n=-", 'the text "-"'],
   ["/n=-.50", 'the text "-.50"'],
   ["/n=+undefined", "nothing is added"],
+  ["/n=.50", "write a number as 0.50"],
+  ["/n:=5", "no other operator"],
+  ["/tags+=b", "nothing appends"],
+  ["/paid=true /total=5", 'no second expression is read in "true /total=5"'],
+  ["/name=Ada;/n++,/b=1", "with a comma"],
+  ["/a++ /b++", "with a comma"],
+  ["rm:/a;/b", "with a comma"],
 ])("the mutation %s gets one warning", (lql, part) => {
   expect(ofMutations(lql)).toEqual([expect.stringContaining(part)]);
 });
@@ -41,6 +49,8 @@ test.each([
   "/hosts/a.example.com=up,/tags[]=x,/langs/C++/stars=5,/grades/A+++,rm:/id-",
   '/v=3.10,/n="42",/t="-2.50",/ok="true",/zip="01234",/v="C++",/b=YQ==',
   '/n="+",/n="+-5",/tz=+02:00,/t="-5 °C",/phone=+1 555 0100,/flag=--force',
+  `/n=".50",/ext=.7z,/a = 1, /b=2,/c="x /d=1",/e='x;/f=1',/m=said "a /b=1",/p=cp /a /b`,
+  '/m="a \\" /b=1"',
   'time:/at="2025-03-01T10:00:00Z",file:/f=-,/gone=null',
 ])("the mutations %s get none", (lql) => {
   expect(ofMutations(lql)).toEqual([]);
@@ -54,6 +64,9 @@ test.each<[unknown, string]>([
   [{ not: { eq: { field: "/at", value: null } } }, 'the text "", not with null'],
   [parseSelector("/at=null"), 'the text "null"'],
   [["/a===b"], "write ="],
+  [["/a!=1 /b=2"], 'no second expression is read in "/a!=1 /b=2"'],
+  [["/a=1", "/s!=open&/s!=held"], "with a comma"],
+  [["/s!=open AND /paid"], "with a comma"],
   [["/tags[0]=b"], "/tags/0"],
   [["not.exists{/items[*]/sku}"], "/tags[]"],
   [{ and: [{ or: [] }] }, 'empty "or"'],
@@ -68,9 +81,20 @@ test.each<[unknown]>([
   [[either("/a"), "or.exists{/b}", "or.exists{/c}"]],
   [[`${either("/a")},${either("/b")}`]],
   [["eq{f=/a", "v=1}"]],
+  [[`/a="1 /b=2", /c='1;/d=2', /e=1`]],
+  [{ eq: { field: "/a", value: "1 /b=2" } }],
   [{ and: [] }],
   [{ eq: { field: "/a", value: Symbol() }, or: 5 }],
   [undefined],
 ])("the selector %j gets none", (given) => {
   expect(ofSelector(given)).toEqual([]);
 });
+
+test.each([" ", " /a", ";/", ' ""', " ''", "\\"])(
+  "a value that repeats %j is searched in linear time",
+  (part) => {
+    const lql = `/v=a${part.repeat(hugeSize)} /b=1`;
+    expect(finishes(() => ofMutations(lql))).toHaveLength(1);
+    expect(finishes(() => ofSelector([lql]))).toHaveLength(1);
+  },
+);

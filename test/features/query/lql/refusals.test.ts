@@ -105,6 +105,8 @@ describe("operators of other languages", () => {
     "open AND age > 30",
     "open AND NOT (user/age>30)",
     "open OR /first name=Ada",
+    "open AND deleted_at IS NOT NULL",
+    "open OR /env IN (dev)",
   ])("/s!=%s needs quotes", (value) => {
     expect(() => parseSelector(`/s!=${value}`)).toThrow(/; write .*quote/);
     expect(parseSelector(`/s!="${value}"`).not?.eq?.value).toBe(value);
@@ -114,8 +116,17 @@ describe("operators of other languages", () => {
     expect(() => parseSelector('/s="a" OR /s="b"')).toThrow("for either");
   });
 
+  test("AND at the start of a line gets that advice too", () => {
+    expect(() => parseSelector("/s!=open\nAND /n>0")).toThrow("for both");
+  });
+
+  test("JSON in the place of a selector's text is named", () => {
+    expect(() => parseSelector('{"status":"done"}')).toThrow("not JSON; write /a=1");
+  });
+
   test.each([
     "rock and roll",
+    "WAR AND PEACE IN EUROPE",
     "Portland OR",
     "MIT OR Apache-2.0",
     "/tmp or /var",

@@ -39,6 +39,10 @@ export interface ParseOptions {
 const matchAll = new Set(["{}", ".", "/"]);
 const noMembers: TermText["memberAt"] = new Map();
 
+const joinAdvice =
+  "AND, OR, && and || do not join clauses; write /a=1,/b=2 for both, " +
+  "or.eq{f=/a,v=1},or.eq{f=/b,v=2} for either, or quotes around such a text";
+
 /**
  * Parses selector text into its JSON form; `{}` matches everything.
  *
@@ -77,6 +81,7 @@ function readExpression(expression: Expression): AddressedClause {
 
 function readHead({ text, at, open, close }: Expression): ClauseAddress {
   if (open === -1) throw noClause(text, at);
+  if (open === 0) throw syntaxError("this selector is read as LQL, not JSON; write /a=1,/b=2", at);
   if (close !== text.length - 1) {
     throw syntaxError('a comma or a newline must follow "}"', at + close + 1);
   }
@@ -88,6 +93,7 @@ function readHead({ text, at, open, close }: Expression): ClauseAddress {
 }
 
 function noClause(text: string, at: number): LqlSyntaxError {
+  if (/^(AND|OR|&&|\|\|)\s/i.test(text)) return syntaxError(joinAdvice, at);
   const first = (text.split(".")[0] ?? "").toLowerCase();
   if (startsAddress(first)) {
     return syntaxError(`${shown(text)} has no body in braces: eq{field=/a,value=b}`, at);
@@ -156,8 +162,10 @@ const joinedClause = new RegExp(
 );
 
 /** These words are rare in prose, so the path after them may lack its slash or contain blanks. */
-const joinedComparison =
-  /\s(AND|OR|&&|\|\|) +(NOT +)?\(*[\w./]+ *!?[=<>]|\s(AND|OR) +\/[^=<>]{1,200}[=<>]/;
+const joinedComparison = new RegExp(
+  String.raw`\s(AND|OR|&&|\|\|) +(NOT +)?\(*[\w./]+( *!?[=<>]| IS (NOT )?NULL\b)|` +
+    String.raw`\s(AND|OR) +/[^=<>]{1,200}([=<>]| (IN|LIKE|BETWEEN)\b)`,
+);
 
 /**
  * Operators of other languages would become part of the value, so that `!=` finds every document.
@@ -169,11 +177,7 @@ function refuseForeignOperators(comparison: string, at: number): void {
   }
   const outsideQuotes = comparison.replace(/"[^"]*"/g, '""');
   if (!joinedClause.test(outsideQuotes) && !joinedComparison.test(outsideQuotes)) return;
-  throw syntaxError(
-    "AND, OR, && and || do not join clauses; write /a=1,/b=2 for both, " +
-      "or.eq{f=/a,v=1},or.eq{f=/b,v=2} for either, or quotes around such a text",
-    at,
-  );
+  throw syntaxError(joinAdvice, at);
 }
 
 /** The first operator outside quotes; a lone `!` is an ordinary character. */
