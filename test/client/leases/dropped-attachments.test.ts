@@ -43,6 +43,18 @@ test.each(["by its id", "by another key"])("a transaction committed %s warns", a
   expect(warnings).toEqual(dropped);
 });
 
+test.each(["rollback", "prepare"] as const)(
+  "a %s by a transaction's id is silent",
+  async (call) => {
+    const { client, warnings } = await warningFixture("1");
+    const session = await client.acquire("k");
+    await stage(session, "remove attach");
+    await client.txn[call]({ txnId: session.txnId });
+    expect(warnings).toEqual([]);
+    expect(await client.load("k")).toBe(1);
+  },
+);
+
 test("a rollback is silent, and so is a key that had no state to remove", async () => {
   const { client, warnings } = await warningFixture("1");
   const session = await client.acquire("k");
