@@ -3,7 +3,7 @@ import { escapeControls } from "../../api/control-characters.ts";
 import { JsonText } from "../../api/json-text.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { type ClientLogger, isFirstWarning, warnProgram } from "./client-options.ts";
-import { hasUnsafeInteger, roundedIntegers } from "./rounded-integers.ts";
+import { roundedIntegers } from "./rounded-integers.ts";
 
 /** Where a client stores a value: in a queue, or else as a state of the namespace. */
 export interface Destination {
@@ -14,6 +14,9 @@ export interface Destination {
 
 /** The kinds of objects that JSON keeps although they have no fields. */
 const keptKinds: ReadonlySet<string> = new Set(["Object", "Number", "String", "Boolean"]);
+
+/** As `JSON.stringify` writes it. The text is searched, because `toJSON` may hide a huge value. */
+const largeNumber = /(?:^|[:,[])-?(?:\d{16}|\d(?:\.\d+)?e\+)/;
 
 /** Such as `.items[2].price`. */
 export function pathText(path: readonly PropertyKey[]): string {
@@ -32,7 +35,7 @@ export function warnOfLostData(
   name = queue === undefined ? "state" : "payload",
 ): void {
   const rounded = queue === undefined ? roundedIntegers.get(options) : undefined;
-  const mayBeRounded = typeof rounded === "object" && hasUnsafeInteger(value);
+  const mayBeRounded = typeof rounded === "object" && largeNumber.test(text);
   if (!mayBeRounded && !text.includes("{}") && !text.includes("null")) return;
   const path: PropertyKey[] = [];
   const warn = (kind: string, stored: string): void => {

@@ -29,7 +29,7 @@ export function noteRoundedIntegers(options: object, json: string, state: unknow
 }
 
 /** Far cheaper than a search of JSON that has many digits. False if the stack is too small. */
-export function hasUnsafeInteger(value: unknown): boolean {
+function hasUnsafeInteger(value: unknown): boolean {
   return orUndefined(() => isUnsafe(value)) === true;
 }
 

@@ -83,3 +83,20 @@ test.each([0, 200_000])("modify sees what others wrote after it, beside %i bytes
   await client.modify("k", (same) => same);
   expect(warnings).toHaveLength(1);
 });
+
+test("the check reads what toJSON returns, and nothing that it hides", async () => {
+  const { client, warnings } = await warningFixture(state);
+  const loaded = await client.load<object>("k");
+  let reads = 0;
+  const wrapped = (shown: unknown) => ({
+    get hidden() {
+      reads += 1;
+      return 1;
+    },
+    toJSON: () => shown,
+  });
+  await client.modify("other", () => wrapped({ n: 1 }));
+  expect(warnings).toEqual([]);
+  await client.modify("other", () => wrapped(loaded));
+  expect({ reads, warnings: warnings.length }).toEqual({ reads: 0, warnings: 1 });
+});
