@@ -46,10 +46,10 @@ const mutatedName: NameRules = [
   [/^$/, "check for an empty variable in the path, and write ~1 for a slash in a name"],
 ];
 
-/** For the name just before `=`. Elsewhere, a name such as `C++` is no sign of a mistake. */
+/** For the name just before `=`. Elsewhere, a name such as `A+` is no sign of a mistake. */
 const assignedName: NameRules = [
   [/^-$|\[\]\+$/, appendAdvice],
-  [/(?<!^|\[\])[-+*]$/, "to add or subtract, write /n=+5 or /n=-5; nothing appends"],
+  [/(?<!^|\[\]|\+)[-+*]$/, "to add or subtract, write /n=+5 or /n=-5; nothing appends"],
   [/[:!<>]$/, "a mutation has no other operator than =, ++ and --"],
 ];
 

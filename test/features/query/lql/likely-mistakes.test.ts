@@ -46,7 +46,7 @@ test.each([
 });
 
 test.each([
-  "/hosts/a.example.com=up,/tags[]=x,/langs/C++/stars=5,/grades/A+++,rm:/id-",
+  "/hosts/a.example.com=up,/tags[]=x,/langs/C++=5,/A+/n=5,/grades/A+++,rm:/id-",
   '/v=3.10,/n="42",/t="-2.50",/ok="true",/zip="01234",/v="C++",/b=YQ==',
   '/n="+",/n="+-5",/tz=+02:00,/t="-5 °C",/phone=+1 555 0100,/flag=--force',
   `/n=".50",/ext=.7z,/a = 1, /b=2,/c="x /d=1",/e='x;/f=1',/m=said "a /b=1",/p=cp /a /b`,
