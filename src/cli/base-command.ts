@@ -132,10 +132,11 @@ const withoutDefaultNamespace =
 function usesDefaultNamespace(
   id: string,
   defined: Interfaces.FlagInput,
-  flags: Readonly<Record<string, unknown>>,
+  { flags, args }: Record<"flags" | "args", Readonly<Record<string, unknown>>>,
 ): boolean {
   if (defined.namespace === undefined || withoutDefaultNamespace.test(id)) return false;
   if (id === "watch" && (flags.all || flags.txn)) return false;
+  if (id === "queue:ls" && (args.queue ?? flags.queue) === undefined) return false;
   const { env } = process;
   // The flag of a queue's commands has two variables, so the parser reads neither.
   const inherited = defined.namespace.env
@@ -277,7 +278,7 @@ export abstract class BaseCommand extends Command {
       typed,
       env: process.env,
       commandId: id,
-      usesDefaultNamespace: usesDefaultNamespace(id, defined, flags),
+      usesDefaultNamespace: usesDefaultNamespace(id, defined, { flags, args: parsed.args }),
       isLongRunning,
       onNewStore: this.#newStoreNote.onNewStore,
       retryMode,

@@ -27,19 +27,21 @@ export default class Query extends MultiIslandCommand {
 
   override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Query);
-    const { request, documents, rowsMax, wantsAll, warnings } = queryInput(flags, argv);
+    const { request, documents, rowsMax, wantsAll, mistakes } = queryInput(flags, argv);
     const call = this.interruptibleCall();
     const { file, directory, rows } = flags;
+    const asMeta = flags["print-meta"];
     const type = flags.output === "text" && !flags.json ? "text" : "json";
     await this.onIslands(documents ? "lines" : type, async () => {
-      const { lockd, worksInline } = await this.connect();
+      const warnings = new Set(mistakes);
+      const input = asMeta ? { ...this.input, warnings } : this.input;
+      const { lockd, worksInline } = await this.connect(input);
       // Inline, no server updates the index in the background, so the query has to.
       const refresh = request.refresh ?? (worksInline() ? "wait_for" : undefined);
       const pages = new QueryPages(lockd.queries, { ...request, refresh }, rowsMax, call);
       if (documents) await writeRows(pages.documents(), { file, directory, rows });
       else await printKeys(pages, { type, file });
-      const asMeta = flags["print-meta"];
-      noteEnd(pages.end, { asMeta, wantsAll }, warnings);
+      noteEnd(pages.end, { asMeta, wantsAll }, [...warnings]);
       // With --print-meta, stderr is JSON.
       if (asMeta || request.cursor !== undefined) return;
       const odd = await oddTimeNote(lockd.queries, request, call, pages.rows > 0);

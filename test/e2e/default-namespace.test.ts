@@ -26,10 +26,19 @@ test.each([
   ["ls", { LOCKD_CLIENT_NAMESPACE: "prod" }, 0],
   ["ls -n default", {}, 0],
   ["enqueue q x", { LOCKD_QUEUE_NAMESPACE: "prod" }, 0],
+  ["queue ls", {}, 0],
+  ["queue ls q", {}, 1],
   ["top --once", {}, 0],
   ["txn begin", {}, 0],
 ])("without a server, %s with %o gives %i warnings", async (command, env, count) => {
   expect(await warningsOf(command, env)).toBe(count);
+});
+
+test("with --print-meta, the warning is a part of the JSON on stderr", async () => {
+  await warningsOf("enqueue q x");
+  const env = { LOCKD_CONFIG: config };
+  const { stderr } = await sandbox.run(["query", "", "--print-meta"], { env });
+  expect(JSON.parse(stderr).warnings).toEqual([expect.stringContaining("default-namespace")]);
 });
 
 test.each([

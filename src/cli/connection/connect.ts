@@ -184,7 +184,9 @@ function warnOfDefaultNamespace(input: ConnectInput, config: LoadedConfig): void
   );
   if (!input.usesDefaultNamespace || name === undefined || /^default$/i.test(name)) return;
   const problem = `without a server, default-namespace is ignored: this uses default, not ${name}`;
-  warnOfTarget(input, `${problem}; name one with --namespace or LOCKD_CLIENT_NAMESPACE`);
+  const warning = `${problem}; name one with --namespace or LOCKD_CLIENT_NAMESPACE`;
+  if (input.warnings === undefined) warnOfTarget(input, warning);
+  else input.warnings.add(warning);
 }
 
 function warnOfTarget(input: ConnectInput, warning: string | undefined): void {

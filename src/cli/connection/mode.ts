@@ -27,6 +27,8 @@ export interface ConnectInput {
   readonly commandId?: string;
   /** True if the command works in one namespace, and nothing names it. */
   readonly usesDefaultNamespace?: boolean;
+  /** Collects the warning of `default-namespace` for a command that prints it as JSON. */
+  readonly warnings?: Set<string> | undefined;
   /** True for commands that may also present a coordinator's client bundle, and prefer it. */
   readonly takesTcBundle?: boolean;
   /**

@@ -90,9 +90,9 @@ export function queryInput(flags: ParsedFlags<typeof queryFlags>, selectors: rea
     engine: firstGiven(flags.engine),
     refresh: firstGiven(flags.refresh),
   };
-  const warnings = [...likelyMistakes({ selector: request.selector, texts: selectors }).values()];
+  const mistakes = [...likelyMistakes({ selector: request.selector, texts: selectors }).values()];
   // A user who sets a small limit expects more rows, and needs no note about them.
-  return { request, documents, rowsMax, wantsAll: isSaved || rowsMax >= rowsDefault, warnings };
+  return { request, documents, rowsMax, wantsAll: isSaved || rowsMax >= rowsDefault, mistakes };
 }
 
 /** Writes the keys as one JSON array, or one a line. */
