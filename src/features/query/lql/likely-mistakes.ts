@@ -32,6 +32,9 @@ export function likelyMistakes(written: WrittenMutations | WrittenSelector): Mis
   return mistakes;
 }
 
+/** Nearly every name and value is one, and needs no further search. */
+const plainWord = /^\w+$/;
+
 type NameRules = readonly (readonly [pattern: RegExp, advice: string])[];
 
 const anyName: NameRules = [
@@ -55,7 +58,7 @@ const assignedName: NameRules = [
 
 function inNames(path: Path, rules: NameRules, report: Report): void {
   for (const segment of path) {
-    if (segment.kind !== "name" || /^\w+$/.test(segment.name)) continue;
+    if (segment.kind !== "name" || plainWord.test(segment.name)) continue;
     const [pattern, advice] = rules.find(([form]) => form.test(segment.name)) ?? [];
     if (pattern === undefined) continue;
     report(`name ${pattern}`, `${shown(segment.name)} is read as the name of a field; ${advice}`);
@@ -80,7 +83,7 @@ function inMutation(mutation: Mutation, value: string | undefined, report: Repor
   inNames(mutation.path, mutatedName, report);
   if (value === undefined) return;
   inNames(mutation.path.slice(-1), assignedName, report);
-  if (mutation.kind !== "set") return;
+  if (mutation.kind !== "set" || plainWord.test(value)) return;
   const { path, json, malformedAmount } = mutation;
   const isBareSign = /^[+-]+$/.test(value);
   if (isBareSign || (malformedAmount !== undefined && !signedText.test(value))) {
