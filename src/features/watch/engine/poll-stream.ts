@@ -36,11 +36,12 @@ const pollPauseMsMax = 5_000;
 /** The shortest pause on a shared log, where each poll costs a request. */
 const logPollPauseMsMin = 1_000;
 
-/** The pause is this multiple of a poll's duration: polling takes a fifth of the time at most. */
+/** By default the pause is this multiple of a poll's time, so polling takes a fifth at most. */
 const pollPauseShare = 4;
 
 export class PollStream {
   readonly #deps: StreamDependencies;
+  readonly #pauseShare: number;
   /** The keys of the running poll, and those of the one before that it has not met yet. */
   #seen = new Map<string, KeySnapshot>();
   #earlier = new Map<string, KeySnapshot>();
@@ -51,7 +52,8 @@ export class PollStream {
   /** Aborted when another process has reported a change since the running poll began. */
   #notified = new AbortController();
 
-  constructor(deps: StreamDependencies) {
+  constructor(deps: StreamDependencies, pauseShare = pollPauseShare) {
+    this.#pauseShare = pauseShare;
     this.#deps = deps;
   }
 
@@ -70,7 +72,7 @@ export class PollStream {
         if (!this.#begun) yield { id: scanEventId, kind: "ready", atUnixMs: clock.wallMs() };
         this.#begun = true;
         if (ended()) return;
-        await this.#pause((clock.monotonicMs() - startedMs) * pollPauseShare);
+        await this.#pause((clock.monotonicMs() - startedMs) * this.#pauseShare);
         if (ended()) return;
       }
     } finally {
@@ -85,12 +87,12 @@ export class PollStream {
     return store.log?.notifications?.subscribe(topic, () => this.#notified.abort(), pollPauseMsMin);
   }
 
-  /** If polling is cheap, a change notification ends the pause early. */
+  /** The end of the stream ends the pause early, as does a notification if polling is cheap. */
   async #pause(busyMs: number): Promise<void> {
-    const { clock, ring, store } = this.#deps;
+    const { clock, ring, store, ended } = this.#deps;
     const changed = new AbortController();
     const forget = ring.onNext(() => {
-      if (busyMs < pollPauseMsMin) changed.abort();
+      if (busyMs < pollPauseMsMin || ended()) changed.abort();
     });
     const leastMs = store.log === undefined ? pollPauseMsMin : logPollPauseMsMin;
     const pauseMs = Math.min(Math.max(busyMs, leastMs), pollPauseMsMax);

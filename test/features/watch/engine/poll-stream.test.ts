@@ -1,10 +1,10 @@
-/** What a stream on a shared store makes of leases that it never saw while they ran. */
-import { expect, onTestFinished, test } from "vitest";
+/** A stream on a shared store: leases that it never saw while they ran, and its pauses. */
+import { expect, onTestFinished, test, vi } from "vitest";
 import type { ChangeEvent } from "../../../../src/api/observation.ts";
 import { removeState, save, sweepAfterRetention } from "../../../engine/keys/retention-steps.ts";
 import { ScriptedStore } from "../../../support/scripted-store.ts";
 import { testEngine } from "../../../support/test-engine.ts";
-import { until } from "../../../support/until.ts";
+import { standsStill, until } from "../../../support/until.ts";
 
 const taking = { key: "k", owner: "w", ttlSeconds: 600 };
 
@@ -80,4 +80,41 @@ test("a key that is deleted and taken again between two polls shows no version 0
   await engine.update(lease, Buffer.from("1"));
   await engine.release(lease);
   expect((await eventsUpTo("y"))[0]).toMatchObject({ kind: "state_committed", version: 3 });
+});
+
+test.for([
+  [undefined, 200],
+  [80, 4_000],
+] as const)(
+  "with the multiple %s, a scan of 50 ms is followed by %d ms of pause",
+  async ([pausePerScan, pauseMs]) => {
+    const store = new ScriptedStore({ exclusive: false });
+    const { engine, clock } = testEngine({ store });
+    onTestFinished(() => engine.close());
+    const stream = (await engine.observation.changes({}, { pausePerScan }))[Symbol.asyncIterator]();
+    await stream.next();
+    // The stream is still within its first scan while its reader has the event `ready`.
+    await clock.advance(50);
+    const scans = vi.spyOn(store, "scan");
+    void stream.next();
+    await standsStill(() => scans.mock.calls.length);
+    await clock.advance(pauseMs - 1);
+    expect(scans).not.toHaveBeenCalled();
+    await clock.advance(1);
+    await until(() => scans.mock.calls.length > 0);
+  },
+);
+
+test("the end of a stream does not wait for a long pause", async () => {
+  const { engine, clock } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
+  onTestFinished(() => engine.close());
+  const stopping = new AbortController();
+  const call = { pausePerScan: 80, signal: stopping.signal };
+  const stream = (await engine.observation.changes({}, call))[Symbol.asyncIterator]();
+  await stream.next();
+  await clock.advance(50);
+  const next = stream.next();
+  await clock.advance(1);
+  stopping.abort();
+  expect((await next).done).toBe(true);
 });
