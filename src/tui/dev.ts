@@ -18,7 +18,7 @@ import {
   type Transfers,
   transfersText,
 } from "../features/islands/cli/dev/transfers.ts";
-import { addSamples, linesToTry } from "../features/watch/cli/samples.ts";
+import { addSamples, linesToTry, startBacklog } from "../features/watch/cli/samples.ts";
 import { untilAborted } from "../platform/pause.ts";
 import { openTelemetry } from "../platform/telemetry.ts";
 import { describeFailure } from "../platform/text.ts";
@@ -46,13 +46,18 @@ export async function runDevServer(dev: DevOptions): Promise<number> {
   const settings = readSettings({ flags, env: {}, config });
   const logMode = process.env.LOCKD_LOG_MODE === "json" ? "json" : "console";
   if (!hasDashboard) unblockServerOutput();
+  const stopping = new AbortController();
+  const { signal } = stopping;
   return await runServer(serveOptionsOf(settings, process.env, { isPlain: true }), {
     version,
     telemetry: openTelemetry({ level: logLevel, mode: logMode }),
     config,
     task: async ({ lockd, server }) => {
       const [label = "dev"] = server.endpoints;
-      if (namespace !== undefined) await addSamples(lockd, namespace);
+      if (namespace !== undefined) {
+        await addSamples(lockd, namespace, signal);
+        await startBacklog(lockd, namespace, signal);
+      }
       const tips = linesToTry(label, namespace);
       if (!hasDashboard) {
         if (namespace !== undefined && logMode === "console")
@@ -64,7 +69,7 @@ export async function runDevServer(dev: DevOptions): Promise<number> {
       const { runDashboard } = await import("./main.tsx");
       return runDashboard({ sources, options: { ...options, tips }, terminal });
     },
-  });
+  }).finally(() => stopping.abort());
 }
 
 /** Runs `count` islands as child processes; returns the exit code. */
@@ -82,9 +87,11 @@ export async function runDevIslands(
   try {
     note(`starting the islands ${addresses.map(({ name }) => name).join(", ")}`);
     islands = await untilAborted(startCluster(processes, addresses), signal);
-    // The first island's screen needs its room for the lines to try.
-    const [, second] = islands;
-    if (second && namespace !== undefined) await addSamples(second.lockd, namespace);
+    const [first, second] = islands;
+    if (first && second && namespace !== undefined) {
+      await addSamples(second.lockd, namespace, signal);
+      await startBacklog(first.lockd, namespace, signal);
+    }
     const tips = clusterLinesToTry(processes, process.env);
     const watchTransfers = (report: (transfers: Transfers) => void): void => {
       if (namespace !== undefined) void runTransfers(islands, namespace, report, signal);
