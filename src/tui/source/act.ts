@@ -2,6 +2,7 @@
 import { pagesOf } from "../../api/call.ts";
 import { failure } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
+import { literalKey } from "../../api/names.ts";
 import type { DeadLetterSelection } from "../../api/queues.ts";
 import { retryText } from "../../cli/queue/retry.ts";
 import { BulkChange } from "../../client/queue/bulk-change.ts";
@@ -16,6 +17,11 @@ type LetterChange = Action & { readonly kind: "redrive" | "purge" };
 
 async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: AbortSignal) {
   const { namespace, key, leaseId, txnId, fencingToken } = lease;
+  const name = `${namespace}/${key}`;
+  const ended = `nothing was changed: that lease of ${name} had ended`;
+  // A release also succeeds for a lease that its holder has released already.
+  const now = await lockd.describe({ namespace, key: literalKey(lease) }, { signal });
+  if (now.leaseId !== leaseId) return ended;
   // The release rolls back the whole transaction, which may have more participants than the user
   // confirmed.
   const txn = await lockd.transactions.explain({ txnId }, { signal }).catch(() => undefined);
@@ -28,8 +34,7 @@ async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: Abor
   }
   const address = { namespace, key, leaseId, txnId, fencingToken, forced: "1" };
   const { released } = await lockd.release({ ...address, rollback: true }, { signal });
-  const name = `${namespace}/${key}`;
-  if (!released) return `nothing was changed: that lease of ${name} had ended`;
+  if (!released) return ended;
   return `released ${name}${count > 1 ? " and the rest of its transaction" : ""}`;
 }
 

@@ -80,8 +80,21 @@ test("a release with an old token is refused: somebody else has the key by now",
   await engine.release(old);
   await engine.acquire({ key: "orders", owner: "web-8" });
   const row = sampleLease(0, { ...old, acquiredAtUnix: 0, remainingMs: 1 });
-  await source.act({ kind: "release", lease: row }, signal).catch(() => {});
+  expect(await source.act({ kind: "release", lease: row }, signal)).toBe(
+    "nothing was changed: that lease of default/orders had ended",
+  );
   expect(await engine.status({ key: "orders" })).toMatchObject({ held: true, owner: "web-8" });
+});
+
+test("a release finds a held key that begins with its namespace", async () => {
+  const { engine, source } = made();
+  await engine.acquire({ namespace: "orders", key: "7", owner: "web-7" });
+  const lease = await engine.acquire({ namespace: "orders", key: "/orders/7", owner: "web-8" });
+  const row = sampleLease(0, { ...lease, key: "orders/7", acquiredAtUnix: 0, remainingMs: 1 });
+  expect(await source.act({ kind: "release", lease: row }, signal)).toBe(
+    "released orders/orders/7",
+  );
+  expect(await engine.status({ namespace: "orders", key: "7" })).toMatchObject({ held: true });
 });
 
 const jobs = { namespace: "default", queue: "jobs" } as const;
