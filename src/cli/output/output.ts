@@ -180,3 +180,11 @@ export function noteOnce(text: string, isWarning = false): void {
   if (!noted.has(text)) note(`${isWarning ? "warning" : "note"}: ${plainText(text)}`);
   noted.add(text);
 }
+
+/**
+ * For a process that continues after a stop: only the foreground job gets SIGWINCH, and Node.js
+ * reads the window's size only at that signal. If the size has changed, stdout emits `resize`.
+ */
+export function rereadWindowSize(): void {
+  process.kill(process.pid, "SIGWINCH");
+}

@@ -10,7 +10,7 @@ import { observationCalls } from "../../../api/operations/observation.ts";
 import { healthOf } from "../../../api/server-health.ts";
 import { appliedText } from "../../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapText } from "../../../cli/output/cells.ts";
-import { jsonText, note, writeOut } from "../../../cli/output/output.ts";
+import { jsonText, note, rereadWindowSize, writeOut } from "../../../cli/output/output.ts";
 import { asLines } from "../../../cli/output/plain-text.ts";
 import { type ColumnShape, gap, layOut } from "../../../cli/output/table.ts";
 import { countText } from "../../../cli/queue/queue-output.ts";
@@ -78,7 +78,7 @@ class TableScreen {
 
   constructor() {
     process.stdout.on("resize", this.#draw);
-    process.on("SIGCONT", this.#draw);
+    process.on("SIGCONT", this.#resume);
   }
 
   async show(overview: Overview): Promise<void> {
@@ -95,8 +95,13 @@ class TableScreen {
 
   close(): void {
     process.stdout.off("resize", this.#draw);
-    process.off("SIGCONT", this.#draw);
+    process.off("SIGCONT", this.#resume);
   }
+
+  readonly #resume = async (): Promise<void> => {
+    rereadWindowSize();
+    await this.#draw();
+  };
 
   readonly #draw = async (): Promise<void> => {
     // The last column stays empty: clearing the rest of a full line erases its last character.
