@@ -46,8 +46,17 @@ const leases = [
     staged: true,
     txnId,
   }),
-  lease("deploy/production", "ci-runner-9", { fencingToken: 88, remainingMs: 53_000 }),
+  lease("deploy/production", "ci-runner-9", { fencingToken: 88, remainingMs: 53_000, waiters: 2 }),
 ];
+
+const waiting = ["ci-runner-4", "anna@laptop"].map((owner) => ({
+  owner,
+  sinceUnixMs: nowMs - 41_000,
+}));
+const noState = { stateEtag: undefined, updatedAtUnix: undefined, metadata: {} };
+const awaited = leases
+  .filter(({ waiters }) => waiters)
+  .map((held) => ({ ...held, ...noState, held: true, waiting }));
 
 function queue(name: string, counts: readonly [number, number, number, number], age: number) {
   const [ready, delayed, inFlight, dead] = counts;
@@ -95,6 +104,7 @@ function transactionOf(backendHash: string, keys: readonly string[]) {
 function snapshotOf(island: string, work: Partial<Snapshot>): Snapshot {
   const held = work.leases?.length ?? 0;
   const staged = work.leases?.filter((one) => one.staged).length ?? 0;
+  const waiters = work.awaited ? waiting.length : 0;
   return {
     version: manifest.version,
     mode: "server",
@@ -102,7 +112,7 @@ function snapshotOf(island: string, work: Partial<Snapshot>): Snapshot {
     uptimeMs: 273_600_000,
     draining: false,
     nowUnixMs: nowMs,
-    counts: { keysHeld: held, keysMatching: held, staged, liveLeases: held, waiters: 0 },
+    counts: { keysHeld: held, keysMatching: held, staged, liveLeases: held, waiters },
     complete: true,
     leases: [],
     cursor: undefined,
@@ -120,22 +130,28 @@ function snapshotOf(island: string, work: Partial<Snapshot>): Snapshot {
 
 /** What the islands report at the poll of that number. */
 function snapshotsAt(poll: number): readonly Snapshot[] {
-  const queues = [
-    queue("emails", [604 + poll * 20, 3, 8, 0], 95),
-    queue("thumbnails", [218 - poll * 6, 0, 4, 0], 6),
-  ];
+  const emails = queue("emails", [204 + poll * 30, 3, 8, 0], 95);
+  const thumbnails = queue("thumbnails", [218 - poll * 6, 0, 4, 0], 6);
+  const invoices = { ...queue("invoices", [0, 4, 2, 0], 0), retrying: 4 };
+  const retryErrors = [{ ...invoices, text: "card declined" }];
   const order = transactionOf("eu", ["orders/1042", "q/emails/msg/1"]);
   const stock = lease("stock/lamp", "billing-2", { staged: true, txnId, remainingMs: 44_000 });
+  const price = lease("prices/tea/green", "pricing-1", {
+    staged: true,
+    fencingToken: 203,
+    remainingMs: 33_000,
+  });
+  const ofUs = { leases: [stock], transactions: [transactionOf("us", [stock.key])] };
   return [
-    snapshotOf("eu", { leases, queues, transactions: [order] }),
-    snapshotOf("us", { leases: [stock], transactions: [transactionOf("us", [stock.key])] }),
-    snapshotOf("ap", {}),
+    snapshotOf("eu", { leases, awaited, queues: [emails], transactions: [order] }),
+    snapshotOf("us", { ...ofUs, queues: [invoices], retryErrors }),
+    snapshotOf("ap", { leases: [price], queues: [thumbnails] }),
   ];
 }
 
 /** The first screen after a minute of work. */
 function liveFrame(): readonly Line[] {
-  const size = { columns: 100, rows: 34 };
+  const size = { columns: 100, rows: 25 };
   const state = initialState({ ...settings, labels: names, size, nowMs: nowMs - 60_000 });
   const requestKey = requestKeyOf(pollRequest(state, 0));
   const events = Array.from({ length: 31 }, (_, poll) =>
@@ -147,7 +163,7 @@ function liveFrame(): readonly Line[] {
   return screenLines({ state: last, glyphs: unicodeGlyphs });
 }
 
-const cell = { width: 8.4, height: 19 };
+const cell = { width: 8.4, height: 16.4 };
 const margin = 14;
 
 const colours: Readonly<Record<Tone, string>> = {
@@ -160,30 +176,40 @@ const colours: Readonly<Record<Tone, string>> = {
   bad: "#f778ba",
 };
 
+const background = "#0d1117";
+
+function selectionBar(column: number, row: number, cells: number): string {
+  const [x, y] = [margin + column * cell.width, margin + row * cell.height];
+  const size = `width="${(cells * cell.width).toFixed(1)}" height="${cell.height}"`;
+  return `<rect x="${x.toFixed(1)}" y="${y.toFixed(1)}" ${size} fill="${colours.plain}"/>`;
+}
+
 /** The frame in dark terminal colours. `textLength` aligns each span to its cells in any font. */
 export function dashboardSvg(): string {
   const lines = liveFrame();
   const width = 100 * cell.width + 2 * margin;
-  const height = lines.length * cell.height + 2 * margin;
+  const height = Math.round(lines.length * cell.height) + 2 * margin;
   const texts = lines.flatMap(({ spans }, row) => {
     let column = 0;
-    return spans.flatMap(({ text, tone }) => {
+    return spans.flatMap(({ text, tone, isSelected }) => {
       const [, space = "", shown = ""] = /^( *)(.*?) *$/.exec(text) ?? [];
       const x = margin + (column + space.length) * cell.width;
+      const bar = isSelected ? [selectionBar(column, row, cellWidth(text))] : [];
       column += cellWidth(text);
       if (shown === "") return [];
       const y = margin + (row + 0.75) * cell.height;
       const length = (cellWidth(shown) * cell.width).toFixed(1);
       const place = `x="${x.toFixed(1)}" y="${y.toFixed(1)}" textLength="${length}"`;
       const escaped = shown.replaceAll("&", "&amp;").replaceAll("<", "&lt;");
-      return [`<text ${place} fill="${colours[tone]}">${escaped}</text>`];
+      const fill = isSelected ? background : colours[tone];
+      return [...bar, `<text ${place} fill="${fill}">${escaped}</text>`];
     });
   });
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" ` +
       `font-family="ui-monospace, Menlo, Consolas, monospace" font-size="14" xml:space="preserve">`,
-    "<title>The dashboard of lockd: the leader, leases, a staged transaction and queues</title>",
-    `<rect width="${width}" height="${height}" rx="8" fill="#0d1117"/>`,
+    "<title>The dashboard of lockd: leases, queues, staged changes and the leader</title>",
+    `<rect width="${width}" height="${height}" rx="8" fill="${background}"/>`,
     ...texts,
     "</svg>\n",
   ].join("\n");

@@ -78,6 +78,7 @@ async function resultOf(
     case "detail": {
       const { server, subject } = effect;
       const detail = await withTimeout(
+        sourceAt(server),
         (limited) => sourceAt(server).detail(subject, limited),
         signal,
         subject.kind === "stored" || subject.kind === "queue" ? searchTimeoutMs : undefined,

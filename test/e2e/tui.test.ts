@@ -212,7 +212,10 @@ describe("in a terminal", () => {
 
   test("dev shows its server, which others reach, and ends with the dashboard", async () => {
     const one = terminal("dev --listen 127.0.0.1:0");
-    const screen = await one.shows("anna@laptop", "mailbox of bo", "export LOCKD_CLIENT_SERVER=");
+    const panels =
+      /anna@laptop.*leases.*ci-runner-9.*demo-images .* ↑.*staged.*orders\/1042 +billing-2/s;
+    await until(() => expect(one.screen()).toMatch(panels));
+    const screen = await one.shows("the image is damaged", "export LOCKD_CLIENT_SERVER=");
     const url = /http:\/\/127\.0\.0\.1:\d+/.exec(screen)?.[0] ?? "";
     expect(screen).toContain("WRITE");
     expect((await sandbox.run(["acquire", "k", "-s", url])).code).toBe(0);
@@ -240,6 +243,23 @@ describe("in a terminal", () => {
     await one.shows("reboot in");
     process.kill(one.programPid, "SIGCONT");
     await until(() => expect(one.screen()).toBe(before));
+  });
+
+  test("top fits a window that was resized while it was stopped", async () => {
+    const { url } = await served();
+    for (let at = 0; at < 6; at += 1)
+      await sandbox.run(["acquire", `k${at}`, "-s", url, "--ttl", "10m"]);
+    const one = new Terminal("bash --norc --noprofile -i", { columns: 100, rows: 24 });
+    open.push(one);
+    one.type(`${sandbox.command} top -s ${url} --refresh 10m\n`);
+    await one.shows("TOKEN", "k5");
+    one.press("C-z");
+    await one.shows("Stopped");
+    one.resize({ columns: 60, rows: 8 });
+    one.type("stty size\n");
+    await one.shows("8 60");
+    one.type("fg\n");
+    await one.shows("6 held", "... and 3 more");
   });
 
   test("inline, on the store of this machine", async () => {

@@ -58,7 +58,7 @@ test("Enter leads to file and line, and T retries only the failures", async () =
   await put("planned", { delaySeconds: 600 });
   expect(await type("")).toMatch(/Failing: 400 failed jobs retrying.*order 0: fetch failed/s);
   expect(screenReaderLines(driver.state).join()).toContain("400 retrying, such as: order 0");
-  expect(await type("3")).toMatch(/DELAY +RETRY .*hooks +⣀ +0 +401 +400 /s);
+  expect(await type("3")).toMatch(/DELAY +RETRY .*hooks +⣿ +0 +401 +400 /s);
   const page = await type("1", "\r");
   expect(page).toContain("401 delayed (400 retrying)");
   expect(page).toContain("failures by error, in 401 messages");
@@ -177,7 +177,7 @@ test("an older server's retries are unknown, not none", () => {
     return { ...one, ready: 0, inFlight: 0, dead: 0, delayed: 7, retrying: undefined };
   });
   const driver = new DashboardDriver().poll({ ...calm, queues });
-  expect(driver.screen).toMatch(/Nothing known is stuck: .*which delayed jobs have\s+failed/);
+  expect(driver.screen).toMatch(/Nothing known is stuck: .*which delayed jobs have[\s─┐│]+failed/);
   expect(driver.type("3").screen).toMatch(/DELAY +RETRY .* 7 +\? /s);
   expect(screenReaderLines(driver.state).join()).toContain("7 delayed (retries unknown)");
 });

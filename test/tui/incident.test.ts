@@ -9,7 +9,7 @@ import { judge } from "../../src/features/diagnostics/cli/check/verdict.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { lockdSource } from "../../src/tui/source/lockd-source.ts";
 import { screenReaderLines } from "../../src/tui/view/screen-reader.ts";
-import { healthSummaryOf } from "../../src/tui/view/stuck.ts";
+import { healthSummaryOf } from "../../src/tui/view/verdict.ts";
 import { pollRequest } from "../../src/tui/view-model/polls.ts";
 import { identityOf } from "../conformance/queue-fixture.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -121,7 +121,8 @@ describe.each([
       { kind: "queue", namespace: "default", queue: "mail" },
       signal,
     );
-    expect(driver.press("enter").answer(detail).screen).toContain('14 bytes: {"to":"user1"}');
+    expect(driver.press("enter").answer(detail).screen).toMatch(/next +start a worker: lockd work/);
+    expect(driver.press("pageDown").screen).toContain('14 bytes: {"to":"user1"}');
     const plain = await site.check("video");
     expect(plain).toMatchObject({ status: "OK", text: expect.stringContaining("may hang") });
     expect((await site.check("video", ["running=300"])).status).toBe("CRITICAL");
@@ -232,7 +233,7 @@ test("a schedule behind busy workers is overdue after a quarter of an hour", asy
   await site.clock.advance(600_000);
   const { driver, verdict } = await site.dashboard();
   expect(verdict).toBe("Stuck: 1 overdue schedule");
-  expect(driver.screen).toContain("schedule late is overdue: its workers are busy");
+  expect(driver.screen).toMatch(/schedule late is overdue: its workers are[\s│]+busy/);
 });
 
 test("the many queues of one namespace do not hide another's from the overview", async () => {

@@ -2,102 +2,22 @@
 
 import { describe, expect, test } from "vitest";
 import { failure } from "../../src/api/errors.ts";
-import type { IslandsStatus } from "../../src/api/islands.ts";
 import type { TxnSummary } from "../../src/api/transactions.ts";
 import { cellWidth } from "../../src/cli/output/cells.ts";
 import { collectOut } from "../../src/cli/output/output.ts";
 import type { Transfers } from "../../src/features/islands/cli/dev/transfers.ts";
 import { type OnceOptions, printOnce } from "../../src/tui/once.ts";
-import { newSentences, screenReaderLines } from "../../src/tui/view/screen-reader.ts";
+import { newSentences } from "../../src/tui/view/screen-reader.ts";
 import { pollRequest, requestKeyOf } from "../../src/tui/view-model/polls.ts";
-import { type DashboardState, screenNames } from "../../src/tui/view-model/state.ts";
-import { DashboardDriver } from "./support/driver.ts";
+import { screenNames } from "../../src/tui/view-model/state.ts";
 import {
-  sampleLease,
-  sampleNowMs,
-  sampleSnapshot,
-  sampleTransactions,
-} from "./support/sample-data.ts";
-
-const names = ["eu", "us", "ap"];
-const urlOf = (name: string): string => `https://${name}.example:9341`;
-
-const cachedIslands = names.map((name) => ({
-  name,
-  endpoints: [urlOf(name)],
-  isOwn: name === "eu",
-}));
-
-interface View extends Partial<IslandsStatus> {
-  readonly all?: readonly string[];
-  readonly down?: readonly string[];
-  readonly clusterId?: string;
-}
-
-/** What the island `own` reports; its only lease is named after it. */
-function snapshotOf(own: string, { all = names, down = [], clusterId = "c", ...more }: View = {}) {
-  const hashes = all.map((name) => `hash-${name}`);
-  const voters = hashes.map((backendHash) => ({ backendHash, storeId: backendHash }));
-  const islands: IslandsStatus = {
-    name: own,
-    backendHash: `hash-${own}`,
-    selfEndpoint: urlOf(own),
-    joinsFrom: 0,
-    config: { clusterId, epoch: 2, islands: hashes, voters, previous: [] },
-    leaderEndpoint: urlOf("eu"),
-    term: 1,
-    leaderExpiresAtMs: sampleNowMs + 9_000,
-    members: all.map(urlOf),
-    votesFrom: 0,
-    witnesses: [],
-    islands: all.map((name) => ({
-      name,
-      backendHash: `hash-${name}`,
-      endpoint: urlOf(name),
-      role: "voter" as const,
-      reachable: !down.includes(name),
-      seenAtMs: sampleNowMs,
-      epoch: 2,
-      open: 0,
-      inDoubt: 0,
-      lag: 0,
-    })),
-    ...more,
-  };
-  const leases = [sampleLease(1, { key: `key-of-${own}` })];
-  return sampleSnapshot({ leases, queues: [], transactions: [], tc: { mode: "islands" }, islands });
-}
-
-class ClusterDriver extends DashboardDriver {
-  constructor(more: Partial<DashboardState> = {}) {
-    super({ labels: [urlOf("eu")] });
-    this.state = { ...this.state, discoversIslands: true, ...more };
-  }
-
-  hears(server: number, own: string, view?: View): this {
-    const requestKey = requestKeyOf(pollRequest(this.state, server));
-    const snapshot = snapshotOf(own, view);
-    return this.dispatch({ kind: "polled", server, snapshot, requestKey, nowMs: sampleNowMs });
-  }
-
-  hearsAll(view?: View): this {
-    for (const [at, name] of (view?.all ?? names).entries()) this.hears(at, name, view);
-    return this;
-  }
-
-  loses(server: number): this {
-    const cause = { code: "transport", detail: "connection refused" };
-    return this.dispatch({ kind: "pollFailed", server, failure: cause, nowMs: sampleNowMs });
-  }
-
-  get header(): string {
-    return this.screen.split("\n")[1] ?? "";
-  }
-
-  get speech(): readonly string[] {
-    return screenReaderLines(this.state);
-  }
-}
+  ClusterDriver,
+  cachedIslands,
+  names,
+  snapshotOf,
+  urlOf,
+} from "./support/cluster-driver.ts";
+import { sampleLease, sampleNowMs, sampleTransactions } from "./support/sample-data.ts";
 
 test("a transaction over islands says so, and names the holders on those that respond", () => {
   const driver = new ClusterDriver().hearsAll();
@@ -162,12 +82,13 @@ describe("finding islands", () => {
 
 describe("selecting an island", () => {
   test("Tab and :island change the header, the lists and the target of a page", () => {
-    const driver = new ClusterDriver().hearsAll().type("2").press("tab");
+    const driver = new ClusterDriver().hearsAll().press("tab").type("2");
     expect([driver.header, driver.selected]).toEqual([
       expect.stringContaining("[● us]"),
       "key-of-us",
     ]);
     expect(driver.screen).toContain("tab next island");
+    expect(driver.press("backTab").selected).toBe("key-of-eu");
     driver.type(":island ap\r");
     expect([driver.header, driver.selected]).toEqual([
       expect.stringContaining("[● ap]"),
@@ -197,7 +118,7 @@ describe("losing an island", () => {
   test("its data stays, and another island reports the cluster", () => {
     const driver = new ClusterDriver().hearsAll().loses(0).hears(1, "us", afterLoss);
     expect(driver.header).toMatch(/\[✗ eu\] ● us .*not reachable.* leader us$/);
-    expect(driver.screen).toMatch(/2 of 3 voters respond.*\(as seen\s+by\s+us\)/s);
+    expect(driver.screen).toMatch(/islands +leader us +term 2, 2 of 3 voters respond/);
     expect(driver.type("2").selected).toBe("key-of-eu");
     expect(driver.type("5").screen).toMatch(/as seen by +us\n leader +us /);
     expect(driver.speech).toContain("The cluster as seen by us.");
@@ -205,14 +126,14 @@ describe("losing an island", () => {
 
   test("it has no current data, and no uptime", () => {
     const driver = new ClusterDriver().hearsAll().loses(0);
-    expect(driver.screen).toContain("No current data from eu: nothing was stuck when last seen");
+    expect(driver.screen).toContain("No current data from eu: nothing is stuck elsewhere");
     const rowOf = (screen: string) => screen.split("\n").find((row) => /^.{1,3}✗ +eu /.test(row));
     expect(rowOf(driver.type("5").screen)).toMatch(/ -$/);
   });
 
   test("a voter that is down is in the headline, although nothing is stuck", () => {
     const { screen } = new ClusterDriver().hearsAll({ down: ["ap"] });
-    expect(screen).toMatch(/! Nothing is stuck on eu, but island ap \S+ does not\s+respond/);
+    expect(screen).toMatch(/! Nothing is stuck, but island ap \S+ does not[\s─┐│]+respond/);
   });
 
   test("a lost majority is on the first screen although the selected island is down", () => {
@@ -237,15 +158,15 @@ describe("losing an island", () => {
         inDoubtSinceUnix: sampleNowMs / 1000 - seconds,
       } as const;
       const transactions = sampleTransactions.slice(1, 2).map((one) => ({ ...one, ...doubt }));
-      return new ClusterDriver().poll({ ...snapshotOf("eu"), transactions }).screen;
+      return new ClusterDriver().hearsAll().reports("eu", { transactions }).screen;
     };
-    expect(inDoubtFor(1)).toContain("Nothing is stuck on eu");
-    expect(inDoubtFor(4)).toContain("Stuck on eu: 1 transaction in doubt");
+    expect(inDoubtFor(1)).toContain("Nothing is stuck:");
+    expect(inDoubtFor(4)).toContain("Stuck: 1 transaction in doubt");
   });
 
   test("without a leader nothing is stuck or blocked", () => {
     const driver = new ClusterDriver().hearsAll({ leaderEndpoint: undefined });
-    expect(driver.screen).toContain("Nothing is stuck on eu");
+    expect(driver.screen).toContain("Nothing is stuck:");
     expect(driver.type("5").screen).toContain("each island coordinates by itself");
     expect(driver.screen).not.toContain("blocked");
   });
@@ -303,11 +224,16 @@ describe("under lockd dev --islands", () => {
   };
 
   test("K and S act on the island that the footer names", () => {
-    const driver = dev().hearsAll().press("down");
-    driver.asked();
+    // They ask nothing, so they never follow rows that may move under the cursor.
+    const driver = dev().hearsAll().press("down", "down");
+    expect([driver.selected, driver.screen]).toEqual([
+      "key-of-us",
+      expect.stringContaining("K kill eu"),
+    ]);
+    driver.press("down", "down").asked();
     expect(driver.screen).toContain("K kill us  S restart us");
     expect(driver.type("K").asked()).toEqual([{ kind: "control", server: 1, verb: "kill" }]);
-    expect(driver.type("2").screen).toContain("K kill eu");
+    expect(driver.type("6").screen).toContain("K kill eu");
     expect(driver.type("S").asked()).toEqual([{ kind: "control", server: 0, verb: "restart" }]);
   });
 

@@ -42,10 +42,12 @@ test("nothing is fetched in a low window, or below another page", () => {
   expect(rest(keysScreen().type("?")).poll().asked()).toEqual([]);
 });
 
-test("the first screen has a preview only in the room that it leaves", () => {
-  const driver = keysScreen().type("1");
-  expect(driver.screen).not.toContain("─ key ");
-  expect(driver.poll({ leases: leases(2), queues: [], transactions: [] }).screen).toContain(
-    "─ key ",
-  );
+test("the first screen has no preview, and fetches no page", () => {
+  const driver = keysScreen();
+  driver.asked();
+  driver
+    .type("1")
+    .poll({ leases: leases(2), queues: [], transactions: [] })
+    .press("down");
+  expect([driver.screen.includes("─ key "), driver.asked()]).toEqual([false, []]);
 });

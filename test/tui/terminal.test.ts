@@ -124,7 +124,7 @@ describe("in a terminal", () => {
 
   test("100,000 keys: scrolling past the end of a page loads the next", async () => {
     const terminal = started("large");
-    await terminal.shows("100,000 keys");
+    await terminal.shows("100k more");
     terminal.press("2", "j".repeat(199));
     await terminal.shows("200 of 100,000");
     terminal.press("j");
@@ -141,7 +141,7 @@ describe("in a terminal", () => {
     terminal.resize({ columns: 40, rows: 10 });
     await terminal.shows("[1");
     terminal.resize(large);
-    await terminal.shows("LEASE");
+    await terminal.shows("KEY (* staged)");
     terminal.resize(small);
     await until(() => expect(terminal.screen()).toBe(before));
   });
@@ -193,6 +193,23 @@ describe("in a terminal", () => {
     }
     terminal.press("q");
     await terminal.shows("SECOND");
+  });
+
+  test("after Ctrl-Z, a resize and fg, it fits the new window", async () => {
+    const terminal = new Terminal("bash --norc --noprofile -i", large);
+    open.push(terminal);
+    terminal.type(program.command("ordinary"));
+    terminal.press("Enter");
+    await terminal.shows("worker-5");
+    terminal.press("C-z");
+    await terminal.shows("Stopped");
+    terminal.resize(small);
+    terminal.type("stty size");
+    terminal.press("Enter");
+    await terminal.shows("24 80");
+    terminal.type("fg");
+    terminal.press("Enter");
+    await overview(terminal);
   });
 
   test("NO_COLOR takes every colour away", async () => {

@@ -9,7 +9,12 @@ import { focused } from "../../src/tui/view-model/state.ts";
 import { testEngine } from "../support/test-engine.ts";
 import { DashboardDriver } from "./support/driver.ts";
 import { liveDashboard } from "./support/live-dashboard.ts";
-import { sampleNowMs, sampleQueueDetail, sampleQueues } from "./support/sample-data.ts";
+import {
+  sampleLease,
+  sampleNowMs,
+  sampleQueueDetail,
+  sampleQueues,
+} from "./support/sample-data.ts";
 
 const emails = { ...(sampleQueues[0] as QueueSummary), dead: 0 };
 const series = (length: number, of: (at: number) => number) =>
@@ -46,10 +51,23 @@ class QueueDriver extends DashboardDriver {
   }
 }
 
-test.for([48, 100_000])("a row shows a backlog grow from %d, as does the first screen", (from) => {
+test.for([
+  [0, /emails +_⣀+⣤+⣶+⣿ ↑/],
+  [100_000, /emails +⣿+ ↑/],
+] as const)("a row shows a backlog grow from %d, as does the first screen", ([from, plot]) => {
   const driver = new QueueDriver().sees(series(24, (at) => from + at));
-  expect(driver.screen).toMatch(/emails +⣀+⣤+⣶+⣿ ↑/);
-  expect(driver.type("1").screen).toContain("the backlog grows in default/emails");
+  expect(driver.screen).toMatch(plot);
+  expect(driver.type("1").screen).toMatch(/the backlog grows in default\/emails.*emails .* ↑/s);
+});
+
+test("a backlog that has lost a third does not look drained, nor as high as the row", () => {
+  const driver = new QueueDriver().sees(series(22, (at) => 70 - at));
+  expect(driver.screen).toMatch(/emails +⣿+⣶+ ↓/);
+  driver.poll(
+    { leases: [sampleLease(1)], transactions: [], queues: [{ ...emails, ready: 49 }] },
+    driver.nowMs,
+  );
+  expect(driver.type("1").screen).toMatch(/emails +▆+▅+ ↓/);
 });
 
 test.for<[string, number[], string]>([
@@ -71,9 +89,9 @@ test.for<[string, number[], string]>([
 
 test("the page plots ten minutes at most, with scales, in any width and in ASCII", () => {
   const driver = new QueueDriver().sees([9_000, ...series(400, (at) => (at < 300 ? 40 : 70))]);
-  expect(driver.page()).toMatch(
-    /backlog 70 +arrivals\/s 6.0 +completions\/s 3.0\n +70│ +█+ +6│█+ +6│\n.*\n +40│▂+█+ +0│█+ +0│█+\n +10m/,
-  );
+  const page = driver.page();
+  expect(page).toMatch(/backlog 70 +arrivals\/s 6.0 +completions\/s 3.0\n +70│ +█+ +6│█+ +6│\n/);
+  expect(page).toMatch(/\n +0│█+ +0│█+ +0│█+\n +10m/);
   expect(driver.points).toHaveLength(300);
   for (let columns = 40; columns <= 170; columns += 1) {
     const { state } = driver.dispatch({ kind: "resized", columns, rows: 23 });

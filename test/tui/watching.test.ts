@@ -1,10 +1,15 @@
 /** Watches fake lockds that fail, hang or flood events. */
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { untilAborted } from "../../src/platform/pause.ts";
 import { Dashboard } from "../../src/tui/dashboard.ts";
 import { runEffect } from "../../src/tui/effects.ts";
-import type { DashboardSource } from "../../src/tui/source/dashboard-source.ts";
+import type {
+  DashboardSource,
+  PollRequest,
+  SourceLimits,
+} from "../../src/tui/source/dashboard-source.ts";
 import { type Effect, focused, initialState } from "../../src/tui/view-model/state.ts";
-import { watch } from "../../src/tui/watching.ts";
+import { watch, withTimeout } from "../../src/tui/watching.ts";
 import { standsStill, until } from "../support/until.ts";
 import { FakeSource, sampleNowMs } from "./support/sample-data.ts";
 
@@ -13,9 +18,9 @@ afterEach(async () => {
   await Promise.all(stops.splice(0).map((stop) => stop()));
 });
 
-function dashboard(refreshMs = 20): Dashboard {
+function dashboard(refreshMs = 20, pacesCounts = false): Dashboard {
   const size = { columns: 80, rows: 23 };
-  const options = { labels: ["one"], writable: true, refreshMs, size };
+  const options = { labels: ["one"], writable: true, refreshMs, pacesCounts, size };
   return new Dashboard(initialState({ ...options, nowMs: sampleNowMs }), () => {});
 }
 
@@ -77,6 +82,68 @@ test("stops while a poll hangs", async () => {
   await stop();
   expect(isAborted).toBe(true);
   expect(focused(made.state).phase).toBe("connecting");
+});
+
+test("a long count of a directory is reported, and is followed by a pause", async () => {
+  const made = dashboard(20, true);
+  let count = Promise.withResolvers<void>();
+  const source = new FakeSource();
+  const slow = async (request: PollRequest) => count.promise.then(() => source.poll(request));
+  const { wake } = watched(
+    Object.assign(new FakeSource(), { poll: slow, countsItself: () => true }),
+    made,
+  );
+  for (const polls of [1, 2]) {
+    await until(() => focused(made.state).isCounting === true);
+    count.resolve();
+    count = Promise.withResolvers();
+    await until(() => source.polls === polls && !focused(made.state).isCounting);
+  }
+  count.resolve();
+  expect(await standsStill(() => source.polls)).toBe(2);
+  wake();
+  await until(() => source.polls === 3);
+});
+
+describe("the time limit", () => {
+  beforeEach(() => {
+    vi.useFakeTimers();
+    return () => void vi.useRealTimers();
+  });
+
+  function hanging(limits: SourceLimits) {
+    const seen = { error: undefined as unknown };
+    const never = (signal: AbortSignal) => untilAborted(new Promise(() => {}), signal);
+    withTimeout(limits, never).catch((error: unknown) => {
+      seen.error = error;
+    });
+    return seen;
+  }
+
+  test.for([
+    [undefined, 5],
+    [1_000, 5],
+    [60_000, 60],
+  ] as const)("of a server with the timeout %s is %d s", async ([timeoutMs, seconds]) => {
+    const seen = hanging({ timeoutMs });
+    await vi.advanceTimersByTimeAsync(seconds * 1000 - 1);
+    expect(seen.error).toBeUndefined();
+    await vi.advanceTimersByTimeAsync(1);
+    expect(seen.error).toMatchObject({
+      code: "timeout",
+      message: `no response within ${seconds}s`,
+    });
+  });
+
+  test("does not hold for a directory, until a server takes it over", async () => {
+    let isOwn = true;
+    const seen = hanging({ countsItself: () => isOwn });
+    await vi.advanceTimersByTimeAsync(3_600_000);
+    expect(seen.error).toBeUndefined();
+    isOwn = false;
+    await vi.advanceTimersByTimeAsync(5_000);
+    expect(seen.error).toMatchObject({ code: "timeout" });
+  });
 });
 
 function talliesOf(made: Dashboard) {

@@ -57,6 +57,8 @@ function applyEvent(state: DashboardState, event: DashboardEvent): Update {
       const page = reloadPage(withPolls(moved.state, 1));
       return { ...page, effects: [...found.effects, ...moved.effects, ...page.effects] };
     }
+    case "counting":
+      return noEffects(updateServer(state, event.server, (one) => ({ ...one, isCounting: true })));
     case "pollFailed": {
       const found = discoverIslands(applyPollFailure(state, event), event.server);
       return { ...found, state: keepSelections(found.state) };

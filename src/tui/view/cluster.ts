@@ -41,7 +41,7 @@ export function clusterBody(context: RenderContext): readonly Line[] {
   const { state } = context;
   const lines = clusterLines(context);
   const height = bodyRows(state);
-  const top = Math.min(state.extraScroll.cluster, Math.max(0, lines.length - height));
+  const top = Math.min(state.clusterScroll, Math.max(0, lines.length - height));
   return scrolledLines(lines, top, height);
 }
 

@@ -5,16 +5,20 @@ import type { QueueSummary } from "../../api/queues.ts";
 import { cellWidth, cut } from "../../cli/output/cells.ts";
 import { payloadStartText } from "../../cli/queue/payload-start.ts";
 import { deliveryText, workersPhrase } from "../../cli/queue/queue-output.ts";
-import type {
-  Detail,
-  FailureSample,
-  ListedMessage,
-  QueueSearch,
+import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
+import {
+  type Detail,
+  type FailureSample,
+  type ListedMessage,
+  type QueueName,
+  type QueueSearch,
+  queueId,
 } from "../source/dashboard-source.ts";
 import { failureText, hasFailed } from "../source/failures.ts";
 import { firstListPage, type ListPage, type Scan } from "../source/scan.ts";
 import { backlogTrend } from "../view-model/backlog-trend.ts";
 import { type DashboardState, focused } from "../view-model/state.ts";
+import { stuckItemsOf } from "../view-model/stuck-rows.ts";
 import { progressText, stateText } from "./message-text.ts";
 import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
 import type { PanelWriter } from "./panel-writer.ts";
@@ -73,6 +77,25 @@ export function queuePage(
     row(message, message.enqueuedAtUnix, messageText(out, message));
   }
   if (dead.cursor ?? live?.cursor) out.gap().text("down loads more, End looks on", "faint");
+}
+
+/** What is stuck about a queue, or about one of its messages, and what to do. */
+export function problemFields(
+  out: PanelWriter,
+  subject: QueueName & { readonly messageId?: string },
+  state: DashboardState,
+): void {
+  const isAbout = (problem: QueueProblem): boolean =>
+    queueId(problem) === queueId(subject) && problem.messageId === subject.messageId;
+  for (const problem of stuckItemsOf(focused(state).snapshot).problems.filter(isAbout)) {
+    const since = out.isScreenReader ? "" : `, for ${ageText(problem.sinceSeconds * 1000)}`;
+    out
+      .fields([
+        ["stuck", problem.text + since, "bad"],
+        ["next", problem.next],
+      ])
+      .gap();
+  }
 }
 
 function countFields(out: PanelWriter, { summary, stats }: QueueDetail, state: DashboardState) {

@@ -29,27 +29,21 @@ test("a list that was cut short is not called empty", () => {
 describe("the first screen", () => {
   test("names holder, waiters and since when, causes, and what is in doubt", () => {
     const awaited = [sampleStatus(1, ["anna/CN=a#3d175d22f5ba1f63", "bob"])];
-    const { screen } = new DashboardDriver().poll({
-      awaited,
-      letters,
-      counts: { ...counts, waiters: 2 },
-    });
+    const driver = new DashboardDriver().dispatch({ kind: "resized", columns: 120, rows: 49 });
+    const { screen } = driver.poll({ awaited, letters, counts: { ...counts, waiters: 2 } });
     expect(screen).toContain(
       "Stuck: 2 waiting for 1 key, 1,312 dead letters, 1 transaction in doubt",
     );
-    expect(screen).toMatch(/order-000001 +worker-2-4712 +21s +anna\/CN=a +19s\n +bob +18s\n/);
-    expect(screen).toMatch(/default\/emails +4m 59s ago +mailbox 1 is full/);
+    expect(screen).toMatch(/order-000001 +anna\/CN=a and 1 more, for 19s; held by worker-2-4712/);
+    expect(screen).toMatch(/default\/emails +mailbox 1 is full, 4m 59s ago/);
     expect(screen).toMatch(/default\/webhooks +1,310 in all/);
-    expect(screen).toMatch(/gq000002 +15s +not decided in time: default\/orders/);
+    expect(screen).toMatch(/gq000002 +not decided in time: default\/orders/);
   });
 
-  test("shortens no name while another column has room, and no reason at all", () => {
-    const key = "customers/of/the/shop/00001";
-    const leases = [sampleLease(1, { key, owner: "w" })];
-    expect(new DashboardDriver().poll({ ...healthy, leases }).screen).toContain(`default/${key}`);
-    const narrow = new DashboardDriver().dispatch({ kind: "resized", columns: 44, rows: 30 });
+  test("gives its spare lines to a long reason", () => {
+    const narrow = new DashboardDriver().dispatch({ kind: "resized", columns: 50, rows: 30 });
     expect(narrow.poll({ leases: [], queues: [] }).screen).toMatch(
-      /not decided in time:\s+default/,
+      /not decided in time:[\s│]+default\/orders/,
     );
   });
 
@@ -100,23 +94,22 @@ describe("the first screen", () => {
     [0, "the disk is full"],
     [2 ** 20, "the disk is nearly full"],
   ] as const)("with %i bytes left, says that %s", ([spaceLeftBytes, text]) => {
-    const { screen } = new DashboardDriver().poll({ ...healthy, spaceLeftBytes });
-    expect(screen).toContain(`Stuck: ${text}`);
-    expect(screen).toMatch(/lockd\s+queue\s+purge/);
+    const driver = new DashboardDriver().poll({ ...healthy, spaceLeftBytes });
+    expect(driver.screen).toContain(`Stuck: ${text}`);
+    expect(driver.press("enter").screen).toMatch(/lockd\s+queue\s+purge/);
   });
 
   test("keeps the selected row in view in the smallest window", () => {
     const driver = new DashboardDriver()
       .dispatch({ kind: "resized", columns: 40, rows: 9 })
-      .poll({ letters });
+      .poll({ awaited: ["a", "b", "c"].map((owner, at) => sampleStatus(at + 1, [owner])) });
     const seen = new Set<string | undefined>();
     for (let step = 0; step < 6; step += 1) {
-      seen.add(/^▸.*/m.exec(driver.screen)?.[0]);
+      seen.add(/^│▸.*/m.exec(driver.screen)?.[0]);
       driver.press("down");
     }
     expect([seen.size, seen.has(undefined)]).toEqual([6, false]);
-    expect(driver.press("end", "end").screen).toContain("disk:///var/lib/lockd");
-    expect(driver.press("home").screen).toContain("Stuck:");
+    expect(driver.screen).toContain("Stuck:");
   });
 
   test("says who owns the store and how far a standby is behind", () => {
@@ -128,7 +121,7 @@ describe("the first screen", () => {
     const driver = new DashboardDriver()
       .poll(healthy)
       .dispatch({ kind: "owners", server: 0, owners });
-    expect(driver.screen).toContain("owned by east; standby https://b is 2.5s behind");
+    expect(driver.screen).toMatch(/owned by east; standby https:..b is 2.5s[\s│]+behind/);
     expect(driver.type("5").screen).toMatch(/https:\/\/b +standby +2.5s +7 +east/);
   });
 });

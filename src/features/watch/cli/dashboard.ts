@@ -17,7 +17,7 @@ export const dashboardFlags = {
   }),
   refresh: Flags.string({
     default: "2s",
-    description: "refresh interval, at least 250ms",
+    description: "refresh interval, at least 250ms; by default longer on a large directory",
   }),
   write: Flags.boolean({
     description: "allow changes to keys and queues; each asks first",
