@@ -1,5 +1,6 @@
 /** What the dashboard shows of a directory that it counts itself, and how often it does. */
 import { expect, test } from "vitest";
+import { dashboardSettings } from "../../src/features/watch/cli/dashboard.ts";
 import { screenReaderLines } from "../../src/tui/view/screen-reader.ts";
 import { pollRequest, requestKeyOf } from "../../src/tui/view-model/polls.ts";
 import { pointsOf } from "../../src/tui/view-model/queue-history.ts";
@@ -19,8 +20,9 @@ class CountingDriver extends DashboardDriver {
     const snapshot = sampleSnapshot({ mode: "inline", leases, transactions: [] });
     for (const tookMs of times) {
       const requestKey = requestKeyOf(pollRequest(this.state, 0));
+      const countMs = isCount ? tookMs : 0;
       const nowMs = this.state.nowMs + this.intervalMs + tookMs;
-      this.dispatch({ kind: "polled", server: 0, snapshot, requestKey, nowMs, tookMs, isCount });
+      this.dispatch({ kind: "polled", server: 0, snapshot, requestKey, nowMs, tookMs, countMs });
     }
     return this;
   }
@@ -41,10 +43,23 @@ test("it says that it is counting, on every screen and in speech", () => {
   );
 });
 
+test("a count that fails is over", () => {
+  const failure = { code: "store_corrupt", detail: "damaged" };
+  const driver = new CountingDriver().dispatch({ kind: "counting", server: 0 });
+  driver.dispatch({ kind: "pollFailed", server: 0, failure, nowMs: driver.state.nowMs });
+  expect(driver.screen).not.toMatch(/counting/i);
+});
+
+test("counts are paced unless --refresh is given, even with its default value", () => {
+  const settingsWith = (...typed: string[]) =>
+    dashboardSettings({ refresh: "2s" } as never, 250, new Set(typed));
+  expect([settingsWith().pacesCounts, settingsWith("refresh").pacesCounts]).toEqual([true, false]);
+});
+
 test.for<[string, number[], number]>([
   ["a small directory", [800, 5, 30], 2_000],
   ["the first count alone", [3_000], 2_000],
-  ["one count at a busy moment", [5, 5, 900], 2_000],
+  ["a single slow count", [5, 5, 900], 2_000],
   ["a large directory", [3_000, 250], 20_000],
   ["one that is twice as large", [3_000, 500], 40_000],
   ["one that was purged", [500, 500, 5], 2_000],

@@ -1,5 +1,5 @@
 /** Watches fake lockds that fail, hang or flood events. */
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { untilAborted } from "../../src/platform/pause.ts";
 import { Dashboard } from "../../src/tui/dashboard.ts";
 import { runEffect } from "../../src/tui/effects.ts";
@@ -9,7 +9,7 @@ import type {
   SourceLimits,
 } from "../../src/tui/source/dashboard-source.ts";
 import { type Effect, focused, initialState } from "../../src/tui/view-model/state.ts";
-import { watch, withTimeout } from "../../src/tui/watching.ts";
+import { poll, watch, withTimeout } from "../../src/tui/watching.ts";
 import { standsStill, until } from "../support/until.ts";
 import { FakeSource, sampleNowMs } from "./support/sample-data.ts";
 
@@ -86,6 +86,8 @@ test("stops while a poll hangs", async () => {
 
 test("a long count of a directory is reported, and is followed by a pause", async () => {
   const made = dashboard(20, true);
+  vi.spyOn(process, "cpuUsage").mockReturnValue({ user: 400_000, system: 0 });
+  onTestFinished(() => void vi.restoreAllMocks());
   let count = Promise.withResolvers<void>();
   const source = new FakeSource();
   const slow = async (request: PollRequest) => count.promise.then(() => source.poll(request));
@@ -103,6 +105,14 @@ test("a long count of a directory is reported, and is followed by a pause", asyn
   expect(await standsStill(() => source.polls)).toBe(2);
   wake();
   await until(() => source.polls === 3);
+});
+
+test("a count that only waits for a busy machine costs no more than its CPU time", async () => {
+  vi.spyOn(process, "cpuUsage").mockReturnValue({ user: 2_000, system: 1_000 });
+  vi.spyOn(performance, "now").mockReturnValueOnce(0).mockReturnValueOnce(900);
+  onTestFinished(() => void vi.restoreAllMocks());
+  const source = Object.assign(new FakeSource(), { countsItself: () => true });
+  expect(await poll(dashboard().state, source, 0)).toMatchObject({ tookMs: 900, countMs: 3 });
 });
 
 describe("the time limit", () => {

@@ -22,11 +22,13 @@ test.for<[string, { server?: string; timeout?: string }, boolean, object]>([
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-sources-"));
   const flags = given.server ? given : { ...given, store: `disk://${directory}/store` };
   const input = { flags, typed: new Set(Object.keys(flags)), env: { LOCKD_CONFIG_DIR: directory } };
-  const { sources, close } = await openSources(input, { ...options, once });
+  const { sources, openIsland, close } = await openSources(input, { ...options, once });
   onTestFinished(async () => {
     await close();
     rmSync(directory, { recursive: true });
   });
   const { countsItself, timeoutMs } = sources[0]?.source ?? {};
   expect({ isOwn: countsItself?.(), timeoutMs }).toMatchObject(expected);
+  const island = openIsland?.({ name: "us", endpoints: ["http://127.0.0.1:1"], isOwn: false });
+  expect(island?.timeoutMs).toBe(timeoutMs);
 });

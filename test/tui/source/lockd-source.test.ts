@@ -88,7 +88,9 @@ test("a release with an old token is refused: somebody else has the key by now",
 
 test("a release finds a held key that begins with its namespace", async () => {
   const { engine, source } = made();
-  await engine.acquire({ namespace: "orders", key: "7", owner: "web-7" });
+  const short = { namespace: "orders", key: "7", owner: "web-7" };
+  await engine.update({ ...(await engine.acquire(short)), release: "commit" }, Buffer.from("{}"));
+  await engine.acquire(short);
   const lease = await engine.acquire({ namespace: "orders", key: "/orders/7", owner: "web-8" });
   const row = sampleLease(0, { ...lease, key: "orders/7", acquiredAtUnix: 0, remainingMs: 1 });
   expect(await source.act({ kind: "release", lease: row }, signal)).toBe(

@@ -35,6 +35,7 @@ export const dashboardFlags = {
 export function dashboardSettings(
   flags: ParsedFlags<typeof dashboardFlags> & { readonly refresh: string },
   refreshMsMin: number,
+  typed: ReadonlySet<string>,
 ) {
   const refreshMs = parseTimeLimit(flags.refresh, "--refresh");
   if (refreshMs < refreshMsMin) {
@@ -45,6 +46,7 @@ export function dashboardSettings(
     namespaces: names(flags.namespace),
     queues: names(flags.queue),
     refreshMs,
+    pacesCounts: !typed.has("refresh"),
     writable: flags.write === true,
   };
 }
