@@ -10,7 +10,7 @@ export const pollTimeoutMs = 5_000;
  * On a directory, the pause after a count, and after a search for events, is this multiple of its
  * time. Both together then take about as much CPU time as the rest of an idle dashboard.
  */
-export const pausePerCount = 80;
+export const pausePerCount = 100;
 
 /** Leases per poll; the server returns at most 200. Further leases are fetched page by page. */
 export const leasesPerPoll = 200;

@@ -57,11 +57,11 @@ test("counts are paced unless --refresh is given, even with its default value", 
 });
 
 test.for<[string, number[], number]>([
-  ["a small directory", [800, 5, 30], 2_000],
+  ["a small directory", [800, 5, 25], 2_000],
   ["the first count alone", [3_000], 2_000],
   ["a single slow count", [5, 5, 900], 2_000],
-  ["a large directory", [3_000, 250], 20_000],
-  ["one that is twice as large", [3_000, 500], 40_000],
+  ["a large directory", [3_000, 250], 25_000],
+  ["one that is twice as large", [3_000, 500], 50_000],
   ["one that was purged", [500, 500, 5], 2_000],
   ["a huge one", [9_000, 9_000], 120_000],
 ])("the pause after %s", ([, times, pauseMs]) => {
@@ -80,7 +80,7 @@ test("a long pause is shown, leaves no gap in the plots, and calls no lease ende
     points.slice(0, -1).map(({ toMs }) => toMs),
   );
   driver.dispatch({ kind: "tick", nowMs: driver.state.nowMs + 30_000 });
-  expect(driver.screen).toContain("every 40s, data 30s old");
+  expect(driver.screen).toContain("every 50s, data 30s old");
   expect(driver.screen.match(/unknown|ended/g)).toEqual(["unknown", "unknown"]);
-  expect(driver.type("5").screen).toContain("every 40s  read-only");
+  expect(driver.type("5").screen).toContain("every 50s  read-only");
 });
