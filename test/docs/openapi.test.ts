@@ -10,6 +10,7 @@ type Fields = Readonly<Record<string, unknown>>;
 interface Call {
   readonly operationId?: string;
   readonly summary?: string;
+  readonly requestBody?: object;
 }
 
 const file = readFileSync(openApiFile, "utf8");
@@ -93,11 +94,22 @@ test("descriptions name no identifier of the source", () => {
   expect(found).toEqual([]);
 });
 
-test("every JSON object with fields has a named schema", () => {
-  const inline = calls.flatMap(({ operationId, ...one }) =>
-    /"application\/json":\{"schema":\{"type":"object","properties"/.test(JSON.stringify(one))
-      ? [operationId]
-      : [],
+// A generator invents a name for an unnamed object, and may replace another class with it.
+test("every JSON response with fields, and every such request body, has a named schema", () => {
+  const unnamed = /"application\/json":\{"schema":\{"type":"object","properties"/;
+  const inline = calls.filter(
+    ({ requestBody, ...rest }) =>
+      JSON.stringify(requestBody ?? {}).includes('"properties"') ||
+      unnamed.test(JSON.stringify(rest)),
   );
-  expect(inline).toEqual([]);
+  expect(inline.map(({ operationId }) => operationId)).toEqual([]);
+});
+
+test("every integer has 64 bits, which tokens and times in milliseconds need", () => {
+  const formats = new Set<unknown>();
+  JSON.parse(file, (_name, value) => {
+    if (value?.type === "integer") formats.add(value.format);
+    return value;
+  });
+  expect([...formats]).toEqual(["int64"]);
 });
