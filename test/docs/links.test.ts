@@ -2,22 +2,13 @@
 import { existsSync, globSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { pages } from "./pages.ts";
+import { linksOf, pages, targetOf } from "./pages.ts";
 
 const root = path.join(import.meta.dirname, "../..");
 const all = pages();
 
 function exists(file: string): boolean {
   return existsSync(path.join(root, file));
-}
-
-function withoutCode(page: string): string {
-  return page.replace(/```[\s\S]*?```/g, "").replace(/`[^`\n]*`/g, "`code`");
-}
-
-function linksOf(page: string): string[] {
-  const targets = [...withoutCode(page).matchAll(/\]\(([^)\s]+)\)/g)].map(([, to = ""]) => to);
-  return targets.filter((target) => !/^[a-z]+:/.test(target));
 }
 
 /** Anchors of a page's headings, as Markdown viewers make them. */
@@ -39,8 +30,8 @@ function anchorsOf(page: string): Set<string> {
 
 /** What is wrong with a link of the page; undefined when nothing is. */
 function faultOf(from: string, link: string): string | undefined {
-  const [file = "", anchor] = link.split("#");
-  const target = file === "" ? from : path.posix.join(path.posix.dirname(from), file);
+  const anchor = link.split("#")[1];
+  const target = targetOf(from, link);
   const absolute = path.join(root, target);
   if (!exists(target)) return `${link}: there is no ${target}`;
   if (anchor === undefined) return undefined;

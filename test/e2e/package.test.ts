@@ -2,6 +2,7 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import {
   cpSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readFileSync,
@@ -13,8 +14,10 @@ import { isBuiltin } from "node:module";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { type BuildOptions, build } from "esbuild";
+import ts from "typescript";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import own from "../../package.json" with { type: "json" };
+import { linksOf, targetOf } from "../docs/pages.ts";
 
 const root = path.join(import.meta.dirname, "../..");
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-pack-"));
@@ -58,6 +61,19 @@ test("the package has the program, the library and its types, and nothing else",
     files.filter((file) => /^dist\/types\/(engine|server|tui)\/.*\.d\.ts$/.test(file)),
   ).toEqual([]);
   expect(lockd("version")).toContain(own.version);
+});
+
+test("the package has every file that the manual links to, except pages for contributors", () => {
+  const manual = files.filter((file) =>
+    /^(docs\/(guides|operations|reference)|deploy|examples)\/.*\.md$/.test(file),
+  );
+  const linked = manual.flatMap((page) =>
+    linksOf(readFileSync(path.join(sandbox, page), "utf8")).map((link) => targetOf(page, link)),
+  );
+  expect(linked).toContain("devenv/prometheus/alerts.yml");
+  const aboutClone = /^(bench|devenv|test\/\w+)\/README\.md$/;
+  const missing = linked.filter((file) => !existsSync(path.join(sandbox, file)));
+  expect(missing.filter((file) => !aboutClone.test(file))).toEqual([]);
 });
 
 /** Runs the packed command and returns its standard output. */
@@ -249,6 +265,15 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
   const tsc = path.join(root, "node_modules/.bin/tsc");
   execFileSync(process.execPath, [tsc, "-p", directory], { stdio: "inherit" });
   expect(JSON.parse(run("program.ts"))).toEqual({ version: 1, n: 1, code: "transport" });
+});
+
+test("a CommonJS project on TypeScript 5, which ignores exports, finds the types of each", () => {
+  const options = { moduleResolution: ts.ModuleResolutionKind.Node10 };
+  const exported = Object.keys(own.exports).filter((name) => !name.endsWith(".json"));
+  for (const name of exported.map((subpath) => path.posix.join("lockd", subpath))) {
+    const found = ts.resolveModuleName(name, path.join(directory, "a.ts"), options, ts.sys);
+    expect(found.resolvedModule?.extension, name).toBe(".d.ts");
+  }
 });
 
 test("the conformance suite can be imported and required, and runs under node:test", () => {
