@@ -22,8 +22,7 @@ const madeFrom = "<!-- Made by `npm run docs` from oclif.manifest.json; do not e
 function seeAlso(page: string): string {
   const more = (guides[page] ?? []).map((file) => `[${path.basename(file, ".md")}](../../${file})`);
   const shared = "[flags that every command has](README.md#flags-that-every-command-has)";
-  const rest = [shared, "[exit codes](../errors.md#exit-codes)", "[all commands](README.md)"];
-  return `See also: ${[...more, ...rest].join(", ")}.`;
+  return `See also: ${[...more, shared, "[all commands](README.md)"].join(", ")}.`;
 }
 
 type Forms = Readonly<Record<string, string>>;

@@ -1,4 +1,5 @@
 /** Renders the documentation of one command. */
+import { meaningsByCode } from "../error-docs.ts";
 import { meaningOf, ownFlagsOf, spelling, usageLines, variableOf } from "./command-words.ts";
 import { exitNotes } from "./exit-notes.ts";
 import { type ManifestCommand, type ManifestFlag, typed } from "./manifest.ts";
@@ -49,6 +50,21 @@ function jsonLines(form: string | undefined, level: string): string[] {
   return [`${level} As JSON`, "", "```json", ...form.split("\n"), "```", ""];
 }
 
+/** A code that means what the page of errors says is only named. */
+function exitCodeLines(id: string, level: string): string[] {
+  const { own = [], general = [] } = Object.groupBy(exitNotes(id), ({ code, meaning }) =>
+    meaning === meaningsByCode[code] ? "general" : "own",
+  );
+  const rows = own.map(({ code, meaning }) => `| ${code} | ${cell(meaning)} |`);
+  const codes = general.map(({ code }) => code).join(", ");
+  return [
+    `${level} Exit codes`,
+    "",
+    ...(own.length === 0 ? [] : ["| code | meaning |", "|---|---|", ...rows, ""]),
+    ...(general.length === 0 ? [] : [`[General codes](../errors.md#exit-codes): ${codes}.`, ""]),
+  ];
+}
+
 /** Everything about a command below its heading; `level` is the heading's own. */
 export function commandPart(
   command: ManifestCommand,
@@ -56,7 +72,6 @@ export function commandPart(
 ): string[] {
   const { summary = "", description, examples = [] } = command;
   const below = `${options.level}#`;
-  const codes = exitNotes(command.id).map(({ code, meaning }) => `| ${code} | ${cell(meaning)} |`);
   return [
     `${options.level} ${typed(command.id)}`,
     "",
@@ -72,11 +87,6 @@ export function commandPart(
     ...(examples.length === 0 ? [] : ["```sh", ...examples, "```", ""]),
     ...flagTable(command.id, ownFlagsOf(command)),
     ...jsonLines(options.jsonForm, below),
-    `${below} Exit codes`,
-    "",
-    "| code | meaning |",
-    "|---|---|",
-    ...codes,
-    "",
+    ...exitCodeLines(command.id, below),
   ];
 }

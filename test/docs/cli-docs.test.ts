@@ -49,7 +49,12 @@ test("a new command gets a page, an index entry and exit codes", () => {
   expect([...made.keys()]).toEqual(["README.md", "brew.md", "pot.md"]);
   expect(made.get("README.md")).toContain("## More");
   expect(made.get("pot.md")).toContain("lockd pot fill ... [FLAGS]");
-  expect(made.get("brew.md")).toContain("| 8 | no server, or no store, could be used |");
+  expect(made.get("brew.md")).toContain("#exit-codes): 0, 1, 2, 7, 8, 9, 10, 12.");
+});
+
+test("an exit code with a meaning of its own gets a row, and is not listed as general", () => {
+  expect(pages.get("serve.md")).toContain("| 8 | the store cannot be served |");
+  expect(pages.get("serve.md")).toContain("#exit-codes): 1, 2, 7, 9, 10, 12.");
 });
 
 const noAliases = { aliases: [], hiddenAliases: [] };
