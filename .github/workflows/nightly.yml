@@ -26,4 +26,5 @@ jobs:
           init-shell: none
       # Git and lockd distrust a folder of another user.
       - run: chown -R root:root . "$HOME"
-      - run: .ci/run
+      # The rotation would otherwise repeat its steps and seeds until the changelog changes.
+      - run: .ci/run --commit "$(date -u +%F | sha1sum | cut -c 1-8)"

@@ -24,6 +24,17 @@ test("the workflow runs the README's test command", () => {
   expect(read(".github/workflows/test.yml")).toContain(`- run: ${command}\n`);
 });
 
+test("the nightly run gives the rotation another hash each night", () => {
+  const [, words] = /- run: \.ci\/run (.+)/.exec(read(".github/workflows/nightly.yml")) ?? [];
+  const wordsOn = (day: string): string => {
+    const script = `date() { command date -d ${day} "$@"; }; echo ${words}`;
+    return spawnSync("bash", ["-c", script], { encoding: "utf8" }).stdout;
+  };
+  expect(wordsOn("2030-01-01")).toMatch(/^--commit [0-9a-f]{8}\n$/);
+  expect(wordsOn("2030-01-02")).not.toBe(wordsOn("2030-01-01"));
+  expect(read(".ci/run")).toMatch(/npm run test:rotation -- .* "\$@"$/m);
+});
+
 test("a tag gets its packed file without waiting for another job or system", () => {
   const release = read(".github/workflows/release.yml");
   expect(release.match(/runs-on: .*/g)).toEqual(["runs-on: ubuntu-latest"]);
