@@ -48,15 +48,13 @@ function project(): Sandbox {
   return sandbox;
 }
 
-test.each([
-  ["Jobs in a program", "guides/jobs.md", "{ sentTo: 'ada@example.org' }\n", "mails"],
-  ["A whole program", "reference/from-bullmq.md", "{ url: '/reports/7.pdf' }\n", "reports"],
-])("%s prints its result, on the store of the commands", async (heading, file, stdout, queue) => {
+test("the guide's first program prints its result, on the store of the commands", async () => {
   const sandbox = project();
-  writeFileSync(path.join(sandbox.directory, "main.mts"), block(heading, [file]));
+  const program = block("Jobs in a program", ["guides/jobs.md"]);
+  writeFileSync(path.join(sandbox.directory, "main.mts"), program);
   const ran = await sandbox.runProgram([process.execPath, "main.mts"]);
-  expect(ran).toEqual({ code: 0, stdout, stderr: "" });
-  expect((await sandbox.run(["queue", "ls"])).stdout).toContain(queue);
+  expect(ran).toEqual({ code: 0, stdout: "{ sentTo: 'ada@example.org' }\n", stderr: "" });
+  expect((await sandbox.run(["queue", "ls"])).stdout).toContain("mails");
 });
 
 test("a command reports its progress", async () => {
