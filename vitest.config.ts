@@ -32,14 +32,15 @@ function projectOf(file: string): string {
   return canShareProcess(file) ? "fast-shared" : `${tier}${suffix}`;
 }
 
-/** The files that mostly wait for real leases come early and the shortest last: no core idles. */
+/** Files that mostly wait, or take minutes, come early and the shortest last: no core idles. */
 class ShortestLast extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const waiting =
       /\/(work|work-transaction|run-survivors|run-without-proc|blocked-loop|\w+-set-ups)\.test/;
+    const long = /\/(matrix|used-store|island-setup|packed)\.test/;
     const rank = ({ moduleId, project }: TestSpecification): number => {
       if (project.name === "fast-shared") return 2;
-      return waiting.test(moduleId) ? 0 : 1;
+      return waiting.test(moduleId) || long.test(moduleId) ? 0 : 1;
     };
     return (await super.sort(files)).toSorted((one, other) => rank(one) - rank(other));
   }
@@ -48,11 +49,16 @@ class ShortestLast extends BaseSequencer {
 /** `npm test` prints only what fails. The longer runs also show each file when it ends. */
 const isFastTier = process.env.npm_lifecycle_event === "fast:unit";
 
+const isFullTier = process.env.npm_lifecycle_event === "full:unit";
+
 const filesByProject = Map.groupBy(testFiles(), projectOf);
 
 export default defineConfig({
   test: {
-    globalSetup: "test/support/caches.ts",
+    globalSetup: [
+      "test/support/caches.ts",
+      ...(isFullTier ? ["test/support/compiled-code.ts"] : []),
+    ],
     // A test that forgets its credentials must fail, not ask a cloud's metadata service.
     env: { AWS_EC2_METADATA_DISABLED: "true", AZURE_TOKEN_CREDENTIALS: "EnvironmentCredential" },
     reporters: [isFastTier ? "minimal" : "default", new SummaryReporter()],

@@ -5,22 +5,34 @@ import { waitFailure } from "./flaky.ts";
 const stillMsMax = 120_000;
 const pauseMs = 10;
 
+/** How late a cheap poll may come. One that starts a command may pause for longer. */
+const pauseMsMax = 200;
+
 /**
  * Polls until `condition` returns something other than `false` without throwing, and returns that.
  * There is no overall timeout: it fails when the result has stayed the same for two minutes,
  * because a busy machine still makes progress and a bug does not.
  */
 export async function until<T>(condition: () => T | Promise<T>): Promise<Exclude<T, false>> {
-  let stillSince = performance.now();
+  const firstPollAt = performance.now();
+  let stillSince = firstPollAt;
   let before: string | undefined;
   for (;;) {
+    const pollAt = performance.now();
     const seen = await evaluate(condition);
     if ("found" in seen) return seen.found;
-    if (seen.wrong.message !== before) stillSince = performance.now();
-    else if (performance.now() - stillSince > stillMsMax) throw seen.wrong;
+    const now = performance.now();
+    if (seen.wrong.message !== before) stillSince = now;
+    else if (now - stillSince > stillMsMax) throw seen.wrong;
     before = seen.wrong.message;
-    await sleep(pauseMs);
+    await sleep(pauseAfter({ waitedMs: now - firstPollAt, pollMs: now - pollAt }));
   }
+}
+
+/** The pause grows with the wait, or the polls would take the CPU from what they wait for. */
+function pauseAfter({ waitedMs, pollMs }: { waitedMs: number; pollMs: number }): number {
+  const longestMs = Math.max(pauseMsMax, 2 * pollMs);
+  return Math.max(pauseMs, Math.min(waitedMs / 4, longestMs));
 }
 
 async function evaluate<T>(

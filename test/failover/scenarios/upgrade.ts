@@ -4,7 +4,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import type * as Library from "../../../src/index.ts";
-import { checkoutOf, type Release } from "../../support/releases.ts";
+import { checkoutOf, type Release, releases } from "../../support/releases.ts";
 import { type Cluster, currentProgram, type Island } from "../harness/cluster.ts";
 import type { Server } from "../harness/server.ts";
 import { Stage } from "../stage.ts";
@@ -16,12 +16,14 @@ class Counter {
   lastError: unknown;
   readonly #key: string;
   readonly #clients: readonly Library.LockdClient[];
+  readonly #pauseMs: number;
   readonly #running: Promise<void>;
   #unknown = 0;
   #isStopping = false;
 
-  constructor(key: string, clients: readonly Library.LockdClient[]) {
+  constructor(key: string, clients: readonly Library.LockdClient[], pauseMs: number) {
     this.#key = key;
+    this.#pauseMs = pauseMs;
     this.#clients = clients;
     this.#running = this.#run();
   }
@@ -64,7 +66,7 @@ class Counter {
         this.lastError = error;
         if (isCommitting && (error as Library.LockdError).outcomeUnknown) this.#unknown += 1;
       }
-      await sleep(100);
+      await sleep(this.#pauseMs);
     }
   }
 }
@@ -73,12 +75,14 @@ class Counter {
 async function startCounters(stage: Stage, from: Release): Promise<Counter[]> {
   const { islands, bundles } = stage.cluster;
   const counters: Counter[] = [];
+  // The heavier load takes both cores, so only the upgrade that most users make gets it.
+  const pauseMs = from === releases.at(-1) ? 100 : 500;
   for (const checkout of [await checkoutOf(from), await checkoutOf("this checkout")]) {
     const entry = pathToFileURL(path.join(checkout, "dist/index.js"));
     const { createClient }: typeof Library = await import(entry.href);
     for (const bundlePath of [bundles.client, bundles.coordinator]) {
       const clients = islands.map(({ endpoints }) => createClient({ endpoints, bundlePath }));
-      counters.push(new Counter(`counter/${stage.newId()}`, clients));
+      counters.push(new Counter(`counter/${stage.newId()}`, clients, pauseMs));
     }
   }
   return counters;

@@ -57,7 +57,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "frameId",
     bug: "a frame is taken for one's own by its writer",
-    seed: 37,
+    seed: 43,
     focus: { faults: ["lands-late", "request-lost", "crash"], serverShare: 1 },
     patches: [["log-handle", "frame.id === sent?.id", "frame.writer === sent?.writer"]],
     setupBug: { writesUnderName: true },
@@ -71,13 +71,13 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "trust",
     bug: "a handle never becomes stale",
-    seed: 15,
+    seed: 18,
     patches: [["log-handle", isTrusted, "0 <"]],
   },
   {
     name: "end",
     bug: "every frame that is read keeps the handle from becoming stale",
-    seed: 17,
+    seed: 30,
     focus: { faults: ["link-crawls"], serverShare: 0.3 },
     patches: [["log-handle", isTrusted, "-this.#confirmedAt + (this.#confirmedAt = at) <"]],
   },
@@ -91,14 +91,14 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "newest",
     bug: "a cache is used although a checkpoint is newer",
-    seed: 65,
+    seed: 88,
     focus: { faults: ["crash", "lands-late"], serverShare: 0.3 },
     patches: [["open-handle", "Math.max(1, newest)", "1"]],
   },
   {
     name: "sameLine",
     bug: "a cache is used whatever frame the log has at its number",
-    seed: 1,
+    seed: 2,
     focus: { faults: ["set-back", "crash"], serverShare: 0.3 },
     patches: [
       ["log-handle", "this.#decode(blob, this.position.number).id !== this.position.id", "false"],
@@ -113,7 +113,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "counted",
     bug: "the replica takes a frame's records while it is in flight",
-    seed: 1,
+    seed: 3,
     patches: [
       ["log-handle", create, `replica.applyFrame(frame.entries, this.position); ${create}`],
     ],
@@ -127,14 +127,14 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "visible",
     bug: "a checkpoint is dated from the beginning of an upload that may take any time",
-    seed: 71,
+    seed: 78,
     focus: { faults: ["upload-slow", "listing-lags", "request-slow", "crash"], serverShare: 0.6 },
     setupBug: { hasEndlessUploads: true },
   },
   {
     name: "lastStays",
     bug: "garbage collection also deletes the first retained checkpoint",
-    seed: 23,
+    seed: 24,
     patches: [
       [
         "log-maintenance",
@@ -180,28 +180,28 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "ask",
     bug: "a command serves reads while a server owns the log",
-    seed: 17,
+    seed: 18,
     focus: { faults: ["answer-slow"], serverShare: 0.5 },
     patches: [["command-writer", "const owned =", "waiting?.resolve(); const owned ="]],
   },
   {
     name: "deferred",
     bug: "a call that has deferred its poll reads without one",
-    seed: 1,
+    seed: 2,
     focus: { faults: [], serverShare: 0 },
     patches: [["command-writer", "this.#deferred.begun += 1;", ""]],
   },
   {
     name: "covered",
     bug: "a frame stands in for the poll of a call that began after it was sent",
-    seed: 1,
+    seed: 63,
     focus: { faults: ["answer-slow"], serverShare: 0 },
     patches: [["command-writer", "covered = begun;", "covered = this.#deferred.begun;"]],
   },
   {
     name: "fromBegin",
     bug: "an owner's lease runs from the response to its append",
-    seed: 4,
+    seed: 5,
     focus: { faults: ["stalls-in-write"], serverShare: 0.6 },
     patches: [
       [
@@ -214,7 +214,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "refusal",
     bug: "an owner reports a conflict without its lease",
-    seed: 18,
+    seed: 20,
     focus: { faults: ["sleep"], serverShare: 0.6 },
     patches: [
       ["owner-writer", "!prepared.needsFrame && this.isLeaseValid()", "!prepared.needsFrame"],
@@ -223,27 +223,27 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "quiet",
     bug: "an owner goes on reading while its release is in flight",
-    seed: 4,
+    seed: 7,
     focus: { faults: ["answer-slow"], serverShare: 0.6 },
     patches: [["owner-writer", "    this.#stopReading();\n", "this.#timer?.cancel();"]],
   },
   {
     name: "afresh",
     bug: "a node that has to open anew says that its last frame is not committed",
-    seed: 22,
+    seed: 27,
     patches: [["log-writer", "if (mayHaveCommitted)", "if (false)"]],
   },
   {
     name: "forget",
     bug: "a writer goes on although a frame has a tombstone for its upload",
-    seed: 8,
+    seed: 10,
     focus: { faults: [], serverShare: 0 },
     patches: [["log-bodies", "this.#unrecordedUploads().has(idIn(name))", "false"]],
   },
   {
     name: "clocks",
     bug: "an owner's reads are relied on although its clocks stood still",
-    seed: 1,
+    seed: 2,
     focus: { faults: ["clocks-stop"], serverShare: 0.6 },
     setupBug: { excusesNobody: true },
   },
@@ -301,7 +301,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "owner's sweep",
     bug: "a command names its upload although a server has owned the store meanwhile",
-    seed: 17,
+    seed: 27,
     focus: { faults: [], serverShare: 0.4 },
     patches: [["log-bodies", 'kind === "claim" &&', "false &&"]],
   },
@@ -315,21 +315,21 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "diverged",
     bug: "any frame with the right number is taken for one's own last",
-    seed: 1,
+    seed: 2,
     focus: failingOver,
     patches: [["failover-checks", "contains: id", 'contains: ""']],
   },
   {
     name: "lost body",
     bug: "a frame refers to a body that the store has lost",
-    seed: 16,
+    seed: 21,
     focus: failingOver,
     patches: [["failover-checks", "present: [...this.#parts]", "present: []"]],
   },
   {
     name: "lost checkpoint",
     bug: "a checkpoint holds frames that the store has lost",
-    seed: 1,
+    seed: 2,
     focus: failingOver,
     patches: [["log-maintenance", "stillHas(this.#handle.position)", "{}"]],
   },
@@ -357,7 +357,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "skipped claim",
     bug: "a handle that has uploaded skips frames, among which is a server's claim",
-    seed: 15,
+    seed: 25,
     focus: { ...fallingBehind, serverShare: 1 },
     patches: [["log-bodies", "() => this.#maySkip()", "() => true"]],
   },

@@ -61,9 +61,14 @@ mutantTests({
   first,
   budget,
   hints: {
-    "batch without its key": 40_004,
-    "lives too long": 40_083,
-    "folded without a trace": 40_018,
+    "batch without its key": 40_007,
+    "lives too long": 40_092,
+    "folded without a trace": 40_033,
+    "state lost with a nack": 40_044,
+    "next message outside the window": 40_019,
+    "refusal after an open attempt": 40_028,
+    "group without a chain": 40_007,
+    "cancel breaks the chain": 40_010,
   },
   run: (seed, options) => runQueueScenario(queueScenarioOf(seed), options),
 });
