@@ -10,7 +10,7 @@ import { stepsOf } from "./steps.ts";
 
 const root = path.join(import.meta.dirname, "../..");
 
-/** Ends a step that hangs, so that one which starts in minute 60 of CI ends before minute 90. */
+/** Ends a step that hangs. The longest one takes half of this. */
 const stepMinutesMax = 25;
 
 function refuse(message: string): never {
@@ -22,15 +22,13 @@ const { values } = parseArgs({
   options: {
     commit: { type: "string" },
     minutes: { type: "string" },
-    "start-within": { type: "string" },
     list: { type: "boolean", default: false },
   },
 });
 
-function minutesOf(option: "minutes" | "start-within"): number {
-  const text = values[option];
+function minutesOf(text: string | undefined): number {
   if (text === undefined) return Number.POSITIVE_INFINITY;
-  return /^\d+$/.test(text) ? Number(text) : refuse(`--${option} takes a whole number of minutes`);
+  return /^\d+$/.test(text) ? Number(text) : refuse("--minutes takes a whole number");
 }
 
 async function run({ command }: Step): Promise<Outcome> {
@@ -60,7 +58,7 @@ async function run({ command }: Step): Promise<Outcome> {
   return { hasPassed: status === 0, tookMinutes: (performance.now() - startedMs) / 60_000 };
 }
 
-const limits = { minutes: minutesOf("minutes"), startWithinMinutes: minutesOf("start-within") };
+const minutesMax = minutesOf(values.minutes);
 const commit = values.commit ?? chosenCommit(root);
 if (!/^[0-9a-f]{7,}$/.test(commit)) refuse("--commit takes a hash of at least seven digits");
 const seed = seedOf(commit);
@@ -71,7 +69,7 @@ const lineOf = (minutes: number, command: string): string =>
 if (values.list) {
   for (const { minutes, command } of steps) console.log(lineOf(minutes, command));
 } else {
-  const { ran, left } = await rotate(steps, limits, run);
+  const { ran, left } = await rotate(steps, minutesMax, run);
   addToSummary(`rotation of ${commit.slice(0, 8)}: ran ${ran.length} steps, left ${left.length}`);
   for (const { hasPassed, tookMinutes, command } of ran) {
     addToSummary(`  ${hasPassed ? "passed" : "FAILED"} ${lineOf(tookMinutes, command)}`);

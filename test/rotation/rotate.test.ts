@@ -1,22 +1,22 @@
 import { expect, test } from "vitest";
-import { inOrderOf, interleave, type Limits, rotate, type Step, seedOf } from "./rotate.ts";
+import { inOrderOf, interleave, rotate, type Step, seedOf } from "./rotate.ts";
 import { stepsOf } from "./steps.ts";
 
 const steps = (minutesOf: Record<string, number>): Step[] =>
   Object.entries(minutesOf).map(([command, minutes]) => ({ command, minutes }));
 const commands = (list: readonly Step[]): string => list.map(({ command }) => command).join(" ");
-const usual: Limits = { minutes: 15, startWithinMinutes: 30 };
+const usualMinutes = 15;
 
 test.each([
-  ["a step that would end too late gives way to a shorter one", 1, 30, "a b d", "c e"],
-  ["a slow machine runs fewer steps", 2, 30, "a d", "b c e"],
-  ["a fast machine runs more steps", 0.5, 30, "a b c d e", ""],
-  ["no step starts after the deadline", 1, 6, "a b", "c d e"],
-  ["nothing runs if the deadline has passed", 1, 0, "", "a b c d e"],
-])("%s", async (_title, slowdown, startWithinMinutes, ...expected) => {
+  ["a step that would end too late gives way to a shorter one", 1, 15, "a b d", "c e"],
+  ["a slow machine runs fewer steps", 2, 15, "a d", "b c e"],
+  ["a fast machine runs more steps", 0.5, 15, "a b c d e", ""],
+  ["with little time, only a short step runs", 1, 3, "d", "a b c e"],
+  ["nothing runs if no time is left", 1, 0, "", "a b c d e"],
+])("%s", async (_title, slowdown, minutesMax, ...expected) => {
   const { ran, left } = await rotate(
     steps({ a: 5, b: 5, c: 6, d: 2, e: 4 }),
-    { ...usual, startWithinMinutes },
+    minutesMax,
     async ({ minutes }) => ({ hasPassed: true, tookMinutes: slowdown * minutes }),
   );
   expect([commands(ran), commands(left)]).toEqual(expected);
@@ -24,7 +24,7 @@ test.each([
 
 test("a step that fails is reported and not repeated, and the next one runs", async () => {
   const run = async ({ command }: Step) => ({ hasPassed: command !== "a", tookMinutes: 1 });
-  expect((await rotate(steps({ a: 1, b: 1 }), usual, run)).ran).toMatchObject([
+  expect((await rotate(steps({ a: 1, b: 1 }), usualMinutes, run)).ran).toMatchObject([
     { command: "a", hasPassed: false },
     { command: "b", hasPassed: true },
   ]);
@@ -43,5 +43,5 @@ test("the commit chooses the first step, however much of its hash is given", () 
 });
 
 test("every step fits into the rotation's time, so that it runs when it is the first", () => {
-  expect(stepsOf(1).filter(({ minutes }) => minutes > usual.minutes)).toEqual([]);
+  expect(stepsOf(1).filter(({ minutes }) => minutes > usualMinutes)).toEqual([]);
 });

@@ -7,13 +7,6 @@ export interface Step {
   readonly minutes: number;
 }
 
-export interface Limits {
-  /** A step starts only if it is expected to end within this time. */
-  readonly minutes: number;
-  /** No step starts after this time. */
-  readonly startWithinMinutes: number;
-}
-
 export interface Outcome {
   readonly hasPassed: boolean;
   readonly tookMinutes: number;
@@ -37,10 +30,10 @@ export function inOrderOf(seed: number, steps: readonly Step[]): Step[] {
   return [...steps.slice(first), ...steps.slice(0, first)];
 }
 
-/** Runs each step for which there is time, also after a failure. */
+/** Runs each step that is expected to end within `minutesMax`, also after a failure. */
 export async function rotate(
   steps: readonly Step[],
-  limits: Limits,
+  minutesMax: number,
   run: (step: Step) => Promise<Outcome>,
 ): Promise<{ ran: (Step & Outcome)[]; left: Step[] }> {
   const ran: (Step & Outcome)[] = [];
@@ -50,8 +43,7 @@ export async function rotate(
   for (const step of steps) {
     // Machines differ in speed, and the steps so far show how slow this one is.
     const slowdown = tookMinutes > expectedMinutes ? tookMinutes / expectedMinutes : 1;
-    const fits = tookMinutes + slowdown * step.minutes <= limits.minutes;
-    if (!fits || tookMinutes >= limits.startWithinMinutes) {
+    if (tookMinutes + slowdown * step.minutes > minutesMax) {
       left.push(step);
       continue;
     }
