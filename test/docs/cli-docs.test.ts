@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
+import { commandPart } from "../../scripts/cli-docs/command-part.ts";
 import { exitNotes } from "../../scripts/cli-docs/exit-notes.ts";
 import { readManifest } from "../../scripts/cli-docs/manifest.ts";
 import { sortedByPurpose } from "../../scripts/cli-docs/purposes.ts";
@@ -55,6 +56,16 @@ test("a new command gets a page, an index entry and exit codes", () => {
 test("an exit code with a meaning of its own gets a row, and is not listed as general", () => {
   expect(pages.get("serve.md")).toContain("| 8 | the store cannot be served |");
   expect(pages.get("serve.md")).toContain("#exit-codes): 1, 2, 7, 9, 10, 12.");
+});
+
+test("the part of every command names each of its exit codes once", () => {
+  for (const command of commands) {
+    const part = commandPart(command, { level: "#", jsonForm: undefined }).join("\n");
+    const rows = part.match(/(?<=^\| )\d+(?= \|)/gm) ?? [];
+    const general = /#exit-codes\): (.+)\.$/m.exec(part)?.[1]?.split(", ") ?? [];
+    const codes = exitNotes(command.id).map(({ code }) => String(code));
+    expect([...rows, ...general].sort(), command.id).toEqual(codes.sort());
+  }
 });
 
 const noAliases = { aliases: [], hiddenAliases: [] };

@@ -105,6 +105,17 @@ test("every JSON response with fields, and every such request body, has a named 
   expect(inline.map(({ operationId }) => operationId)).toEqual([]);
 });
 
+test("the server takes an upload whose parts have the schema's names", async (context) => {
+  const { properties = {} } = components.schemas.QueuesEnqueueFilesBody ?? {};
+  const body = new FormData();
+  for (const [name, { type }] of Object.entries(properties)) {
+    body.append(name, type === "string" ? new Blob(["a letter"]) : '{"queue":"mail"}');
+  }
+  const { url } = await new Fleet(context).start();
+  const response = await fetch(`${url}/v1/queue/enqueue`, { method: "POST", body });
+  expect(await response.json()).toMatchObject({ queue: "mail", payload_bytes: 8 });
+});
+
 test("every integer has 64 bits, which tokens and times in milliseconds need", () => {
   const formats = new Set<unknown>();
   JSON.parse(file, (_name, value) => {

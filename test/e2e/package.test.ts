@@ -270,10 +270,12 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
 test("a CommonJS project on TypeScript 5, which ignores exports, finds the types of each", () => {
   const options = { moduleResolution: ts.ModuleResolutionKind.Node10 };
   const exported = Object.keys(own.exports).filter((name) => !name.endsWith(".json"));
-  for (const name of exported.map((subpath) => path.posix.join("lockd", subpath))) {
+  const typeFiles = exported.map((subpath) => {
+    const name = path.posix.join("lockd", subpath);
     const found = ts.resolveModuleName(name, path.join(directory, "a.ts"), options, ts.sys);
-    expect(found.resolvedModule?.extension, name).toBe(".d.ts");
-  }
+    return path.basename(found.resolvedModule?.resolvedFileName ?? "");
+  });
+  expect(typeFiles).toEqual(["index.d.ts", "conformance.d.ts", "testing.d.ts"]);
 });
 
 test("the conformance suite can be imported and required, and runs under node:test", () => {

@@ -12,6 +12,7 @@ test.each([
   ["a slow machine runs fewer steps", 2, 15, "a d", "b c e"],
   ["a fast machine runs more steps", 0.5, 15, "a b c d e", ""],
   ["with little time, only a short step runs", 1, 3, "d", "a b c e"],
+  ["a step that ends exactly at the limit runs", 1, 2, "d", "a b c e"],
   ["nothing runs if no time is left", 1, 0, "", "a b c d e"],
 ])("%s", async (_title, slowdown, minutesMax, ...expected) => {
   const { ran, left } = await rotate(

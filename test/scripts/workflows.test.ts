@@ -35,6 +35,20 @@ test("the nightly run gives the rotation another hash each night", () => {
   expect(read(".ci/run")).toMatch(/npm run test:rotation -- .* "\$@"$/m);
 });
 
+test.each([
+  { minute: 50, minutes: 15 },
+  { minute: 70, minutes: 12 },
+  { minute: 88, minutes: 0 },
+])("in minute $minute, CI gives the rotation $minutes minutes", ({ minute, minutes }) => {
+  const [lastPart] = /^minutes=.*/ms.exec(read(".ci/run")) ?? [];
+  // Once it has been unset, SECONDS is an ordinary variable.
+  const before = `unset SECONDS; SECONDS=${60 * minute} TEST_SUMMARY=/dev/null`;
+  const script = `${before}\npart() { echo "$*"; }\n${lastPart}`;
+  expect(spawnSync("bash", ["-c", script], { encoding: "utf8" }).stdout).toBe(
+    `rotation npm run test:rotation -- --minutes ${minutes}\n`,
+  );
+});
+
 test("a tag gets its packed file without waiting for another job or system", () => {
   const release = read(".github/workflows/release.yml");
   expect(release.match(/runs-on: .*/g)).toEqual(["runs-on: ubuntu-latest"]);

@@ -31,7 +31,7 @@ async function compileLongRunningCommands(): Promise<void> {
   sandbox.remove();
 }
 
-function evictLeastRecentlyUsed(directory: string, kept: ReadonlySet<string>): void {
+export function evictLeastRecentlyUsed(directory: string, kept: ReadonlySet<string>): void {
   // A file with a process id at its end is still being written.
   const files = (orUndefined(() => readdirSync(directory)) ?? [])
     .filter((name) => !kept.has(name) && !/\.\d+$/.test(name))

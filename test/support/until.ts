@@ -30,7 +30,7 @@ export async function until<T>(condition: () => T | Promise<T>): Promise<Exclude
 }
 
 /** The pause grows with the wait, or the polls would take the CPU from what they wait for. */
-function pauseAfter({ waitedMs, pollMs }: { waitedMs: number; pollMs: number }): number {
+export function pauseAfter({ waitedMs, pollMs }: { waitedMs: number; pollMs: number }): number {
   const longestMs = Math.max(pauseMsMax, 2 * pollMs);
   return Math.max(pauseMs, Math.min(waitedMs / 4, longestMs));
 }
