@@ -1,14 +1,15 @@
 /** Several servers on one store: what the next owner finds after the last one has died. */
 import assert from "node:assert/strict";
 import type { Outcome } from "../../../src/api/islands.ts";
+import type { Island } from "../harness/cluster.ts";
 import type { Server } from "../harness/server.ts";
 import { killAll, type Stage } from "../stage.ts";
 import { Txn } from "../txn.ts";
 import { Queue } from "./queues.ts";
 
-async function ownerAndStandby({ cluster, follower }: Stage): Promise<[Server, Server]> {
-  const owner = await cluster.owner(follower);
-  const standby = follower.servers.find((server) => server !== owner);
+async function ownerAndStandby({ cluster }: Stage, island: Island): Promise<[Server, Server]> {
+  const owner = await cluster.owner(island);
+  const standby = island.servers.find((server) => server !== owner);
   assert(standby !== undefined);
   return [owner, standby];
 }
@@ -16,7 +17,7 @@ async function ownerAndStandby({ cluster, follower }: Stage): Promise<[Server, S
 export async function standbyTakesOver(stage: Stage): Promise<void> {
   const { cluster, leader, follower } = stage;
   const txn = await Txn.staged(stage, cluster.islands);
-  const [owner, standby] = await ownerAndStandby(stage);
+  const [owner, standby] = await ownerAndStandby(stage, follower);
   await stage.refusal("node_passive", () => standby.lockd.status({ key: txn.key }));
   await owner.kill();
   // Until the takeover this fails with txn_fanout_failed, and is repeated.
@@ -105,20 +106,22 @@ export async function consumerFollowsTakeover(stage: Stage): Promise<void> {
 
 /** With `--ha concurrent` clients may use either server. */
 export async function consumerOnOtherServer(stage: Stage): Promise<void> {
-  const { follower } = stage;
-  const [owner, standby] = await ownerAndStandby(stage);
+  // A standby on a local disk does not forward.
+  const island = [stage.follower, ...stage.others].find(({ store }) => store !== "disk");
+  assert(island !== undefined);
+  const [owner, standby] = await ownerAndStandby(stage, island);
   await standby.stop();
   standby.start(["--ha", "concurrent"]);
   for (const [consumer, producer] of [
     [standby, owner],
     [owner, standby],
   ] as const) {
-    const queue = new Queue(stage, follower);
+    const queue = new Queue(stage, island);
     const first = await queue.startConsumer(consumer.lockd);
     await queue.send(undefined, producer.lockd);
     await queue.finish(await first.delivered);
 
-    const returned = new Queue(stage, follower);
+    const returned = new Queue(stage, island);
     const txn = new Txn(stage);
     await returned.sendAndTake(txn);
     const second = await returned.startConsumer(consumer.lockd);
