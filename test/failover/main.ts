@@ -12,6 +12,7 @@ function refuse(message: string): never {
 const { values } = parseArgs({
   options: {
     only: { type: "string", multiple: true, default: [""] },
+    except: { type: "string", multiple: true, default: [] },
     topology: { type: "string", multiple: true, default: Object.keys(topologies) },
     jobs: { type: "string", default: "2" },
   },
@@ -23,12 +24,16 @@ const chosen = values.topology
     const topology = known.get(name) ?? refuse(`--topology takes ${[...known.keys()].join(", ")}`);
     return { name, topology, cells: [] as Cell[] };
   });
-for (const part of values.only) {
+for (const part of [...values.only, ...values.except]) {
   if (scenarios.some(({ title }) => title.includes(part))) continue;
-  refuse(`--only takes a part of a title:\n${scenarios.map(({ title }) => title).join("\n")}`);
+  const titles = scenarios.map(({ title }) => title).join("\n");
+  refuse(`--only and --except take a part of a title:\n${titles}`);
 }
 if (!/^[1-9]$/.test(values.jobs)) refuse("--jobs takes a number from 1 to 9");
-const rows = scenarios.filter(({ title }) => values.only.some((part) => title.includes(part)));
+const rows = scenarios.filter(({ title }) => {
+  const isInTitle = (part: string): boolean => title.includes(part);
+  return values.only.some(isInTitle) && !values.except.some(isInTitle);
+});
 
 function report(name: string, cell: Cell): void {
   if (cell.kind === "passed") {

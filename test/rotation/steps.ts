@@ -11,8 +11,11 @@ const topologyMinutes = {
   azurite: 8,
   mixed: 4,
   "3x3": 8,
-  "5x2": 12,
+  "5x2": 8,
 };
+
+/** With its rolling upgrades, this topology would not fit into the time of one run of CI. */
+const upgradesApart = { topology: "5x2", minutes: 12 };
 
 const chaosMinutes = {
   kill: 2,
@@ -53,9 +56,20 @@ function stepsFor(minutesOf: Record<string, number>, commandOf: (name: string) =
   }));
 }
 
+function failoverSteps(): Step[] {
+  const { topology, minutes } = upgradesApart;
+  const commandOf = (name: string): string => `npm run failover -- --topology ${name}`;
+  return [
+    ...stepsFor(topologyMinutes, (name) =>
+      name === topology ? `${commandOf(name)} --except upgrade` : commandOf(name),
+    ),
+    { command: `${commandOf(topology)} --only upgrade`, minutes },
+  ];
+}
+
 export function stepsOf(seed: number): Step[] {
   return interleave([
-    stepsFor(topologyMinutes, (name) => `npm run failover -- --topology ${name}`),
+    failoverSteps(),
     stepsFor(systemsMinutes, (name) => `npm run test:systems -- ${name}`),
     npmMajors.flatMap((npm) =>
       stepsFor(installationMinutes, (from) => `npm run installations -- ${from} "npm ${npm}"`),
