@@ -10,7 +10,7 @@ const topologyMinutes = {
   minio: 8,
   azurite: 8,
   mixed: 4,
-  "3x3": 8,
+  "3x3": 13,
   "5x2": 8,
 };
 
@@ -21,7 +21,7 @@ const chaosMinutes = {
   kill: 2,
   transfer: 3,
   queue: 2,
-  deployment: 4,
+  deployment: 5,
   restart: 2,
   counter: 1,
   log: 6,
@@ -38,9 +38,9 @@ const systemsMinutes = {
   "nfs-suites": 6,
   "nfs-failover": 5,
   "nfs-outage": 9,
-  power: 6,
+  power: 8,
   "power-control": 4,
-  compose: 8,
+  compose: 9,
   systemd: 4,
 };
 
