@@ -4,7 +4,7 @@
  *
  * node bench/shared-log.ts [SECONDS] [slow|minio|azurite] [cycles|transactions|commands|takeover]
  */
-import { execFile } from "node:child_process";
+import { type ExecFileException, execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -121,19 +121,30 @@ function transactions(url: string, put: number): Promise<void> {
   });
 }
 
+const command = (...words: string[]) => promisify(execFile)(lockdProgram, words);
+
 async function commands(url: string, put: number): Promise<void> {
-  const lockd = (...words: string[]) => promisify(execFile)(lockdProgram, words);
-  const acquire = (store: string, at: number) => lockd("acquire", `one/${at}`, "--store", store);
+  const acquire = (store: string, at: number) => command("acquire", `one/${at}`, "--store", store);
   const local = await medianOf(21, (at) => acquire(`disk://${home}/store`, at));
   const alone = await medianOf(21, (at) => acquire(url, at));
   const more = `${shown(alone - local)} ms = ${shown((alone - local) / put)} x a PUT`;
   console.log(`  lockd acquire: ${shown(alone)} ms, which is ${more} more than on a disk`);
-  for (const store of [`disk://${home}/store`, url]) {
-    const run = (_: unknown, at: number) =>
-      lockd("run", `many/${at}`, "--store", store, "--", "true");
-    const all = await timed(() => Promise.all(Array.from({ length: 50 }, run)));
-    console.log(`  50 lockd run at once on ${store.split(":")[0]}: all done in ${shown(all)} ms`);
-  }
+  for (const store of [`disk://${home}/store`, url]) await runsAtOnce(store);
+}
+
+/** On a slow machine, some of the runs reach their time limits. That is part of the result. */
+async function runsAtOnce(store: string): Promise<void> {
+  const failures: string[] = [];
+  const run = (_: unknown, at: number) =>
+    command("run", `many/${at}`, "--store", store, "--", "true").catch(
+      (error: ExecFileException) => {
+        failures.push(`exit ${error.code}: ${error.message.trim().split("\n").at(-1)}`);
+      },
+    );
+  const all = await timed(() => Promise.all(Array.from({ length: 50 }, run)));
+  const result = `${shown(all)} ms, ${failures.length} failed`;
+  console.log(`  50 lockd run at once on ${store.split(":")[0]}: ${result}`);
+  for (const failure of failures) console.log(`    ${failure}`);
 }
 
 async function takeover(url: string): Promise<void> {
