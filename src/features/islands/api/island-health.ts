@@ -343,7 +343,7 @@ function silentWitness(store: string): IslandProblem {
 
 export function reusedAddressText(endpoint: string, formerIsland: string): string {
   const effect = "clients that still name it now use another island, with other locks";
-  return `${endpoint} was the address of ${formerIsland}; ${effect}`;
+  return `${endpoint} used to belong to the island ${formerIsland}; ${effect}`;
 }
 
 export const sameWitnessAdvice =

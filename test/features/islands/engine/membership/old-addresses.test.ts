@@ -90,7 +90,7 @@ test("a server warns once when an island takes the address of another", async ()
   await fixture.node("a1").recordServers(config, seen);
   await fixture.node("a1").recordServers(config, seen);
   expect(fixture.logs.filter(({ event }) => event === "tc.address.reused")).toMatchObject([
-    { fields: { name: "c", problem: expect.stringContaining("was the address of b;") } },
+    { fields: { name: "c", problem: expect.stringContaining("used to belong to the island b;") } },
   ]);
 });
 
