@@ -66,5 +66,6 @@ test("tc leave takes a standby's address only while it runs", { timeout }, async
 
   const flags = ["--listen", standby.address, "--no-serve"];
   const reused = await ap.run(["tc", "join", await eu.token("ap"), ...flags]);
-  expect(reused.stderr).toContain(`warning: ${standby.url} used to belong to the island us;`);
+  const warning = `warning: ${standby.url} used to belong to the island us; clients`;
+  expect(reused.stderr).toContain(warning);
 });
