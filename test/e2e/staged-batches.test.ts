@@ -48,6 +48,7 @@ const unknown = expect.stringMatching(/^400 .*unknown field "source_id"/);
 const noRoute = expect.stringMatching(/^404 /);
 const sourceIds = {
   "this checkout": { http: ["once", "once"], webSocket: ["once", "once"] },
+  "0.7.0": { http: ["once", "once"], webSocket: ["once", "once"] },
   "0.6.0": { http: ["once", "once"], webSocket: ["once", "once"] },
   "0.5.0": { http: ["once", "once"], webSocket: ["once", "once"] },
   "0.4.0": { http: ["once", "once"], webSocket: ["once", "once"] },
