@@ -5,13 +5,13 @@ import { crashCause } from "../../api/failure-causes.ts";
 import { isJsonObject, printJson } from "../../api/json-text.ts";
 import { isShort } from "../../api/last-error.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import type { NackRequest } from "../../api/queues.ts";
 import { isServerTooOld } from "../transports/http/old-servers.ts";
 import { causeMessages, masked, shortLine, stackLines, thrownInfo } from "./error-details.ts";
 import { copyOfLastError } from "./message-fields.ts";
 import type { MessageHost } from "./message-parts.ts";
 import type { Failure } from "./permanent-error.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
+import type { NackReason } from "./send-nack.ts";
 
 /** Characters of the end of a command's stderr. */
 const stderrLengthMax = 4_096;
@@ -35,7 +35,7 @@ export async function nackAsFailed(
   message: FailedMessage,
   failure: Failure,
   { errorDetails, random }: MessageHost["options"],
-  nack: (delayMs: number, why: Pick<NackRequest, "lastError" | "intent">) => Promise<void>,
+  nack: (delayMs: number, why: NackReason) => Promise<void>,
 ): Promise<void> {
   const send = failureSender({ ...failure, start: message.consumerStart }, errorDetails);
   const count = (): Promise<void> => {

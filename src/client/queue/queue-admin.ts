@@ -10,6 +10,7 @@ import { unknownTimeLeft } from "../calls/holder-calls.ts";
 import { ReadOnceBody } from "../calls/once-body.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { withoutEmpty } from "../calls/results.ts";
+import { failuresOf } from "../retry/recent-failures.ts";
 import { deadLetterSteps, purgePage, shownMessage } from "./bulk-calls.ts";
 import { BulkChange } from "./bulk-change.ts";
 import { failureSender } from "./failure-sender.ts";
@@ -20,6 +21,7 @@ import { damagedLetters, visibilityOf } from "./message-fields.ts";
 import type { QueueAdmin } from "./queue-client-types.ts";
 import * as results from "./queue-results.ts";
 import type { MessageIds } from "./queue-types.ts";
+import { sendNack } from "./send-nack.ts";
 
 /** Whole queues, dead letters, and deliveries known only by their ids. */
 export function queueAdmin(client: ClientBase): QueueAdmin {
@@ -75,10 +77,17 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const { delayMs, error, intent } = callOptions(o);
       const send = failureSender({ error }, client.options.errorDetails);
       const delaySeconds = secondsOf("delayMs", delayMs);
-      const request = { ...messageOf(client, ids), delaySeconds, exact: true, intent };
+      const request = { ...messageOf(client, ids), delaySeconds, exact: true };
       const call = asHolder(o);
+      const failure = failuresOf(client.lockd)?.preceding(-Infinity);
       const { metaEtag } = await send((lastError) =>
-        queues().nack({ ...request, lastError }, call),
+        sendNack({
+          clock: client.options.clock,
+          call,
+          reason: { lastError, intent },
+          failure,
+          send: (reason, how) => queues().nack({ ...request, ...reason }, how),
+        }),
       );
       return { metaEtag };
     },

@@ -89,7 +89,7 @@ function awaitsTakeover(input: RuleInput, { hasPassive, hintMs }: Round, pauseMs
   const { call, history, current } = input;
   const { endpoints, failureRetries } = call.settings;
   if (!hasPassive || endpoints.length === 1 || failureRetries === 0) return false;
-  if (hintMs > takeoverHintMsMax || current.isClosing) return false;
+  if (hintMs > takeoverHintMsMax || current.isClosing || call.isImmediate) return false;
   history.takeoverEndsMs ??= current.nowMs + Math.max(takeoverMsMin, hintMs + takeoverSlackMs);
   return current.nowMs + pauseMs < history.takeoverEndsMs && hasTimeFor(input, pauseMs);
 }

@@ -52,6 +52,7 @@ export interface ServerCallInfo {
   /** The caller's choices for this call, as in `TransportCall`. */
   readonly preferEndpoint: string | undefined;
   readonly backoff: Partial<AcquireBackoff> | undefined;
+  readonly isImmediate?: boolean | undefined;
 }
 
 /** What the last request has shown about an endpoint. Endpoints are tried in this order. */

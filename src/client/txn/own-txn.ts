@@ -26,9 +26,11 @@ import type { ClientClock } from "../../platform/client-ports.ts";
 import { encodeXid } from "../../platform/xid.ts";
 import { unasked } from "../../ports/clock.ts";
 import { isTransient } from "../calls/call-options.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
 import type { HeldLease } from "../leases/held-lease.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
+import type { RecentFailures } from "../retry/recent-failures.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../retry/retry.ts";
 
 /** An island, as a distributed decision names it. */
@@ -43,6 +45,7 @@ export type ReleaseOrAck = (call: TransportCall) => Promise<unknown>;
 /** What a transaction holds on one store. */
 export interface StoreParticipants {
   readonly transactions: Transactions;
+  readonly failures?: RecentFailures | undefined;
   /** Undefined in a local transaction, and for an island to which nothing was sent. */
   readonly member: Island | undefined;
   readonly leases: readonly HeldLease[];
@@ -74,8 +77,9 @@ export function decideLocal(decision: DecisionRequest): Promise<TxnState> {
   assert(store !== undefined, "a transaction has a store of its own");
   const expected = state === "commit" ? store.expected : undefined;
   const request = { txnId, state, txnLocal: true, participants: participantsOf(store), expected };
-  const { transactions } = store;
-  return decideWithRetries({ transactions, clock, request, call, msMax, isOnlyRequest: true });
+  const { transactions, failures } = store;
+  const options = { transactions, failures, clock, request, call, msMax };
+  return decideWithRetries({ ...options, isOnlyRequest: true });
 }
 
 export function participantsOf({ leases, others }: StoreParticipants): readonly KeyAddress[] {
@@ -91,6 +95,8 @@ export function expectedOf({ info, confirmedChanges }: HeldLease): ExpectedParti
 
 export interface DecideOptions {
   readonly transactions: Pick<Transactions, "decide">;
+  /** Those of the program's client, if the program waits for the decision. */
+  readonly failures?: RecentFailures | undefined;
   readonly clock: ClientClock;
   readonly request: DecideRequest & { readonly txnId: string; readonly state: string };
   readonly call: TransportCall;
@@ -108,13 +114,17 @@ export interface DecideOptions {
  *   earlier attempt that may have decided
  */
 export async function decideWithRetries(decision: DecideOptions): Promise<TxnState> {
-  const { transactions, clock, request, call } = decision;
-  const endMs = clock.monotonicMs() + decision.msMax;
+  const { transactions, clock, request } = decision;
+  const call = { ...decision.call, ...withoutRestartWait, signal: undefined };
+  const isRollback = request.state === "rollback";
+  const failure = isRollback ? decision.failures?.preceding(-Infinity) : undefined;
+  const startedMs = clock.monotonicMs();
+  const endMs = startedMs + decision.msMax;
   let isInDoubt = false;
   const attempt = async (): Promise<TxnState> => {
     const timeoutMs = Math.max(1, endMs - clock.monotonicMs());
     try {
-      const result = await transactions.decide(request, { ...call, signal: undefined, timeoutMs });
+      const result = await transactions.decide(request, { ...call, timeoutMs });
       return decision.stateOf?.(result) ?? requireOutcome(result.state);
     } catch (error) {
       const stated = statedOutcome(error);
@@ -129,11 +139,12 @@ export async function decideWithRetries(decision: DecideOptions): Promise<TxnSta
     isInDoubt ||= mayHaveTakenEffect(error);
     const pauseMs = updatePauseMs(failures);
     const isInTime = clock.monotonicMs() + pauseMs < endMs;
-    if (isInTime) return retryAfter(pauseMs);
+    if (isInTime && pauseMs < (failure?.leftMs() ?? Infinity)) return retryAfter(pauseMs);
+    decision.failures?.noteFailure(startedMs);
     const isCertain = decision.isOnlyRequest === true && failures === 1 && isUnsentTimeout(error);
     return giveUp(isCertain ? error : outcomeUnknownError(request, error));
   };
-  return await retry(attempt, { clock: unasked(clock), policy });
+  return await retry(attempt, { clock: unasked(clock), policy, onEnd: () => failure?.handOn() });
 }
 
 /** The server has responded to a decision without an outcome. */

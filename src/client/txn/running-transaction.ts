@@ -21,6 +21,7 @@ import { type HeldLease, isOwnConflict } from "../leases/held-lease.ts";
 import type { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { QueueShared } from "../queue/queue-shared.ts";
+import { failuresOf } from "../retry/recent-failures.ts";
 import { assertFinished } from "./failed-calls.ts";
 import {
   type DecisionRequest,
@@ -254,7 +255,8 @@ export class RunningTransaction implements TransactionCalls {
     await messages.ensureRecorded();
     const call = transportOptions(client, { correlationId: this.#context.correlationId });
     const { transactions } = client.lockd;
-    return { txnId: this.txnId, transactions, participants: held, expected, call };
+    const failures = failuresOf(client.lockd);
+    return { txnId: this.txnId, transactions, failures, participants: held, expected, call };
   }
 
   /** Call after the commit. */

@@ -8,6 +8,7 @@ import type { TransportCall } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { anySignal, callOptions, transportOptions, ttlMsDefault } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../leases/lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
 import { Message } from "../queue/message.ts";
@@ -388,7 +389,7 @@ export class TransactionMessages {
       clock,
       hold: heldSince(clock.monotonicMs(), openMs),
       what: `transaction ${txnId}`,
-      renew: (limitMs) => this.#postpone(openMs, limitMs),
+      renew: (limitMs) => this.#postpone(openMs, limitMs, withoutRestartWait.leaseLeftMs),
       lost: this.#context.lost,
       isLost: (error) => error instanceof LockdApiError && error.code === "txn_conflict",
     });
@@ -396,7 +397,7 @@ export class TransactionMessages {
   }
 
   /** Moves the deadline of the transaction. @throws txn_conflict when it is decided already */
-  async #postpone(openMs: number, limitMs: number, leaseLeftMs?: () => number): Promise<Hold> {
+  async #postpone(openMs: number, limitMs: number, leaseLeftMs: () => number): Promise<Hold> {
     const { lockd, options } = this.#client;
     const { txnId, ttlMs, admit } = this.#context;
     const sentAt = options.clock.monotonicMs();

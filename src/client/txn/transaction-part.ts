@@ -27,6 +27,7 @@ import { Session } from "../leases/session.ts";
 import { checkNamespace, leaseOptions } from "../leases/with-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { dequeueOptions, queue, queueSignatures } from "../queue/queue-signatures.ts";
+import { failuresOf, givingBack } from "../retry/recent-failures.ts";
 import { expectedOf, type Island, type StoreParticipants } from "./own-txn.ts";
 import {
   type RunContext,
@@ -156,6 +157,7 @@ export class TransactionPart implements TransactionCalls {
   holdings(state: Outcome): StoreParticipants {
     return {
       transactions: this.client.lockd.transactions,
+      failures: failuresOf(this.client.lockd),
       member: this.member,
       leases: this.leases,
       others: [
@@ -314,9 +316,12 @@ export class TransactionPart implements TransactionCalls {
     if (granted === undefined) return;
     const { lease } = granted;
     const { releaseTimeoutMs: timeoutMs, logger } = this.client.options;
+    const failure = failuresOf(lease.lockd)?.preceding(lease.usedAtMs);
     lease.end();
     try {
-      await lease.sendRelease({ rollback }, lease.transportOptions({ timeoutMs }));
+      await givingBack(failure, lease.transportOptions({ timeoutMs }), (call) =>
+        lease.sendRelease({ rollback }, call),
+      );
     } catch (error) {
       const fields = { txn_id: this.#context.txnId, error: String(error) };
       logger.warn("client.transaction.release_failed", fields);

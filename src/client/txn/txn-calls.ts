@@ -12,6 +12,7 @@ import type { ClientBase } from "../calls/client-base.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { dateOf, withoutEmpty } from "../calls/results.ts";
 import { callParameter, type Signatures } from "../calls/signatures.ts";
+import { failuresOf, givingBack } from "../retry/recent-failures.ts";
 import { decideById } from "./by-id.ts";
 import type {
   TxnApi,
@@ -43,8 +44,9 @@ export function txnCalls(client: ClientBase): TxnApi {
   const decide = (state: string) => async (r: TxnDecision, o?: Call) => {
     const request = { ...requestOf(r), state, txnLocal: r.txnLocal, clusterId: r.clusterId };
     const call = client.callIn(request.txnId, o);
-    const result = await unknownIfAborted(call, (noted) =>
-      decideById(client.lockd, request, noted),
+    const failures = state === "rollback" ? failuresOf(client.lockd) : undefined;
+    const result = await givingBack(failures?.preceding(-Infinity), call, (limited) =>
+      unknownIfAborted(limited, (noted) => decideById(client.lockd, request, noted)),
     );
     const committed = result.state === "commit" && client.shared.sessionsByTxn.get(r.txnId);
     for (const { lease } of committed || []) lease.warnOfDroppedAttachments?.();

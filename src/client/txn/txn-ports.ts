@@ -7,6 +7,7 @@ import type { TransportCall } from "../../api/transport-call.ts";
 import type { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { SubscribeOptions } from "../queue/queue-types.ts";
+import type { RecentFailures } from "../retry/recent-failures.ts";
 import type { DecisionRequest, Island } from "./own-txn.ts";
 import type { TransactionCalls } from "./txn-types.ts";
 
@@ -42,6 +43,8 @@ export interface OpenRun {
 export interface StoreTransaction {
   readonly txnId: string;
   readonly transactions: Pick<Transactions, "decide">;
+  /** Absent when recovery finishes the transaction, for which no program waits. */
+  readonly failures?: RecentFailures | undefined;
   /** Its keys, the unchanged ones too, and the messages that it has taken. */
   readonly participants?: readonly KeyAddress[];
   /** What the prepare must find in the store. */

@@ -91,7 +91,9 @@ export async function finishTask(agent: Agent, id: string, outcome: Outcome, res
     throw error;
   }
   const dropped = isDropped ? " Its result was NOT stored: write it to a note instead." : "";
-  const isLast = task.message.failureAttempts + 1 >= task.message.maxAttempts;
+  // The library counts no failure for a nack that follows an outage.
+  const isExcused = Reflect.get(task.message, "isExcused") === true;
+  const isLast = !isExcused && task.message.failureAttempts + 1 >= task.message.maxAttempts;
   const failed = isLast ? "has failed for good" : "has failed, and comes again after a pause";
   const effect = { done: "is done", later: "is back in the queue", failed }[outcome];
   return `The task ${id} ${effect}.${dropped}`;

@@ -11,6 +11,7 @@ import {
   writeFields,
 } from "../../../api/operations/fields.ts";
 import type { Operation } from "../../../api/operations/operation.ts";
+import type { TransportCall } from "../../../api/transport-call.ts";
 import { isWellTyped, type PacketForm, packetFormOf } from "../../../api/websocket/packet-forms.ts";
 import {
   packetBodyBytesMax,
@@ -25,6 +26,7 @@ import type { HttpLimits, OutgoingRequest } from "./http-transport.ts";
 
 /** Additions to, and overrides of, the operation table for one call. */
 export interface CallDetails extends Partial<Pick<HttpLimits, "collectBytesMax" | "mayStream">> {
+  readonly scope?: { readonly call: TransportCall };
   /** Added to the headers of the request. */
   readonly headers?: string[];
   /** Over HTTP these bytes replace the request's JSON; in a packet they accompany it. */
@@ -54,6 +56,14 @@ export const collectedStateBytesMax = 64 * 1024;
 export const jsonResponseBytesMax = 1024 * 1024;
 
 const jsonType = "application/json";
+
+const loopOperations: ReadonlySet<string> = new Set([
+  "queue.subscribe",
+  "queue.subscribeWithState",
+  "queue.ackMany",
+  "queue.watch",
+  "x.events",
+]);
 
 /** An operation of the table with its types erased. */
 type Entry = Operation<Json, unknown>;
@@ -132,6 +142,19 @@ export class OutgoingCall {
   get asksToWait(): boolean {
     if (this.#details.withWait !== undefined) return this.waitsFor !== undefined;
     return Number(this.#request.waitSeconds) > 0;
+  }
+
+  get isImmediate(): boolean {
+    return this.#details.scope?.call.isImmediate === true;
+  }
+
+  /** True for what consumers and watches send. It fails in every outage, and is repeated. */
+  get isOfLoop(): boolean {
+    const { name } = this.#entry;
+    if (loopOperations.has(name)) return true;
+    if (!name.startsWith("queue.") || !this.asksToWait) return false;
+    // A transaction that already holds something does not take its next message in a loop.
+    return !this.#details.scope?.call.leaseLeftMs?.();
   }
 
   /** False for a subscription, which would end without its wait, and for the wait for a job. */

@@ -11,6 +11,7 @@ import { closedError, type TransportCall } from "../../../api/transport-call.ts"
 import { pause } from "../../../platform/pause.ts";
 import { anySignal } from "../../calls/call-options.ts";
 import { pollGapMsMin } from "../../retry/long-polls.ts";
+import type { RecentFailures } from "../../retry/recent-failures.ts";
 import { giveUp, type RetryPolicy, retryAfter, retryStream } from "../../retry/retry.ts";
 import type { RetrySettings } from "../../retry/server-call.ts";
 import { CallWindow } from "./call-places.ts";
@@ -79,6 +80,10 @@ export class RemoteCaller {
         credentials: () => connections.credentials ?? first,
         reload: () => connections.renew(true),
       });
+  }
+
+  get failures(): RecentFailures {
+    return this.#shared.window.failures;
   }
 
   /** Ends waiting calls, gives the others `graceMs` to finish, then aborts them. */

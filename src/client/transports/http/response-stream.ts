@@ -29,6 +29,8 @@ export class ResponseStream implements BodyOutStream {
   #taken = false;
   /** Headers that came after the body; undefined until it arrived whole. */
   trailers: ResponseHeaders | undefined;
+  /** Called when the reader gets a failure. */
+  onFailure: ((failure: unknown) => void) | undefined;
 
   /** `finished` is called once when nothing more will come. `silence` counts the reader's waits. */
   constructor(source: ResponseController, finished: () => void, silence?: SilenceWatch) {
@@ -91,6 +93,7 @@ export class ResponseStream implements BodyOutStream {
         } else if (this.#end === "complete") {
           return;
         } else if (this.#end !== undefined) {
+          this.onFailure?.(this.#end.failure);
           throw this.#end.failure;
         } else {
           this.#silence?.restart();

@@ -39,11 +39,11 @@ export interface Participant {
 }
 
 export function storeParticipant(
-  { txnId, transactions, participants, expected, call = {} }: StoreTransaction,
+  { txnId, transactions, failures, participants, expected, call = {} }: StoreTransaction,
   decider: string,
   clock: ClientClock,
 ): Participant {
-  const common = { transactions, clock, call, msMax: reportMsMax };
+  const common = { transactions, failures, clock, call, msMax: reportMsMax };
   const id = { txnId, txnLocal: true };
   // A Go or pre-0.3.0 server ignores `decider`. It would confirm a prepare that promises nothing,
   // and the outcome of a transaction that it has never seen.

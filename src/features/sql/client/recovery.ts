@@ -8,6 +8,7 @@ import { failure, LockdApiError, LockdError } from "../../../api/errors.ts";
 import type { Outcome } from "../../../api/islands.ts";
 import type { Transactions, TxnResult } from "../../../api/transactions.ts";
 import type { ClientLogger } from "../../../client/calls/client-options.ts";
+import { withoutRestartWait } from "../../../client/calls/holder-calls.ts";
 import { mintTxnId } from "../../../client/txn/own-txn.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { withinGrace } from "../../../platform/pause.ts";
@@ -256,7 +257,7 @@ export class Recovery<Handle> {
 
   async #preparedInStore(): Promise<Prepared[]> {
     const { decider } = this.adapter;
-    const call = { signal: this.#closing.signal };
+    const call = { ...withoutRestartWait, signal: this.#closing.signal };
     const found: Prepared[] = [];
     let cursor: string | undefined;
     do {

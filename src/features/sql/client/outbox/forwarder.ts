@@ -8,8 +8,8 @@
  */
 import { LockdApiError } from "../../../../api/errors.ts";
 import type { Lockd } from "../../../../api/lockd.ts";
-import type { TransportCall } from "../../../../api/transport-call.ts";
 import type { ClientLogger, StorePlace } from "../../../../client/calls/client-options.ts";
+import { withoutRestartWait } from "../../../../client/calls/holder-calls.ts";
 import { EnqueueBatches, type Producer } from "../../../../client/queue/enqueue-batches.ts";
 import { CallLimit } from "../../../../client/retry/call-limit.ts";
 import { mintTxnId } from "../../../../client/txn/own-txn.ts";
@@ -257,7 +257,7 @@ export class Forwarder {
 
   /** Asks which store the client's address leads to now. @throws if it cannot be reached */
   async #identify(): Promise<void> {
-    const call: TransportCall = { signal: this.#closed.signal, timeoutMs: waitMsMax };
+    const call = { ...withoutRestartWait, signal: this.#closed.signal, timeoutMs: waitMsMax };
     try {
       ({ storeId: this.#storeId } = await this.#deps.lockd.storeId({}, call));
       this.#isOldServer = false;
@@ -322,7 +322,7 @@ export class Forwarder {
         done(row, message.refusal);
         return [];
       });
-      const limit = new CallLimit(clock, { signal: this.#closed.signal });
+      const limit = new CallLimit(clock, { ...withoutRestartWait, signal: this.#closed.signal });
       for (const batch of enqueues.split(messages)) {
         for await (const sent of enqueues.inOrder(batch, limit)) {
           const refusal = "error" in sent ? sent.error : undefined;

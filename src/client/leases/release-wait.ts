@@ -1,0 +1,48 @@
+/** Whether the release of a session waits for a server, if it follows a failure. */
+import { LockdTransportError } from "../../api/errors.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
+import type { OpenSession } from "../calls/client-base.ts";
+import { failuresOf, givingBack, type PrecedingFailure } from "../retry/recent-failures.ts";
+import type { HeldLease } from "./held-lease.ts";
+import { releaseLease } from "./release.ts";
+
+/**
+ * - `rollback`, `unchanged`: it only gives the key back.
+ * - `meant commit`: the work is known to be complete.
+ * - `plain commit`: it may be the clean-up of a block that a failed call has ended half-way.
+ */
+export type ReleaseKind = "rollback" | "unchanged" | "meant commit" | "plain commit";
+
+/** True if the release of this session or of another one commits whatever is staged. */
+export function hasUnguardedChanges(inTransaction: readonly OpenSession[]): boolean {
+  return inTransaction.some(
+    ({ lease, needsOwnCommit }) => lease.dirty && !lease.isCommitted && !needsOwnCommit,
+  );
+}
+
+export function failureBefore(
+  { lockd }: HeldLease,
+  inTransaction: readonly OpenSession[],
+): PrecedingFailure | undefined {
+  let usedAtMs = -Infinity;
+  for (const { lease } of inTransaction) usedAtMs = Math.max(usedAtMs, lease.usedAtMs ?? 0);
+  return failuresOf(lockd)?.preceding(usedAtMs);
+}
+
+/** As `releaseLease`. */
+export function releaseAfter(
+  failure: PrecedingFailure | undefined,
+  lease: HeldLease,
+  call: TransportCall,
+  kind: ReleaseKind,
+): Promise<void> {
+  const send = (how: TransportCall): Promise<void> =>
+    releaseLease(lease, how, { rollback: kind === "rollback", triedBefore: lease.commitUnknown });
+  if (failure === undefined || kind === "meant commit") return send(call);
+  if (kind !== "plain commit") return givingBack(failure, call, send);
+  if (!failure.isOutlasted()) return send({ ...call, isImmediate: true });
+  const message =
+    `the changes of "${lease.info.key}" were not committed: they may be incomplete, ` +
+    "because another call of this client has just failed for lack of a server";
+  throw new LockdTransportError("transport", message, { operation: "release" });
+}

@@ -1,0 +1,106 @@
+/**
+ * Tells a client's clean-up from its other calls. The release or nack after a failed call must not
+ * outlast the outage and then take effect: it would commit half of a block, or cost a job an
+ * attempt. A call *follows a failure* if another one has failed since a server last responded.
+ */
+import type { TransportCall } from "../../api/transport-call.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { restartMsMax } from "../calls/holder-calls.ts";
+
+/** Calls that only give something back wait this long, from the first call that has failed. */
+const givingBackMsMax = 2 * restartMsMax;
+
+/** For an exception to get from one clean-up to the next, through a `finally` with some I/O. */
+const unwindingMsMax = 100;
+
+/** The failure that a call follows. */
+export interface PrecedingFailure {
+  /** False if the failed call may only have been slow. */
+  readonly isOutage: boolean;
+  /** True if the server is back, but only because the program's clean-up has waited for it. */
+  isOutlasted(): boolean;
+  /** How long a call that only gives something back may still wait. */
+  leftMs(): number;
+  /** Call it when such a call has ended, so that the next clean-up follows the failure too. */
+  handOn(): void;
+}
+
+export class RecentFailures {
+  /** True if an endpoint has refused a connection or a call since a server last responded. */
+  isRefused = false;
+  readonly #clock: ClientClock;
+  /** Attempts that have found no server, and the first since a server last responded. */
+  #misses = 0;
+  #missedAtMs: number | undefined;
+  /** Set from a failed call until a server responds. */
+  #givingBackEndsMs: number | undefined;
+  #failedAtMs = -Infinity;
+  /** The end of a clean-up that has outlasted the outage, until the program goes on. */
+  #outlastedAtMs = -Infinity;
+
+  constructor(clock: ClientClock) {
+    this.#clock = clock;
+  }
+
+  /** An attempt has found no server. Its call may still succeed. */
+  noteMiss(isRefused: boolean): void {
+    this.isRefused ||= isRefused;
+    this.#misses += 1;
+    this.#missedAtMs ??= this.#clock.monotonicMs();
+  }
+
+  /**
+   * A call has failed its program, after missing the server since `sinceMs`. That does not count if
+   * a server has responded meanwhile.
+   */
+  noteFailure(sinceMs: number): void {
+    if (this.#missedAtMs === undefined) return;
+    this.#failedAtMs = this.#clock.monotonicMs();
+    this.#givingBackEndsMs ??= Math.max(sinceMs, this.#missedAtMs) + givingBackMsMax;
+  }
+
+  /** `startedMs` is when the program made the call, unless the library made it by itself. */
+  noteResponse(startedMs = -Infinity): void {
+    this.isRefused = false;
+    this.#missedAtMs = undefined;
+    this.#givingBackEndsMs = undefined;
+    if (startedMs >= this.#outlastedAtMs) this.#outlastedAtMs = -Infinity;
+  }
+
+  /** For a call that begins now. `usedAtMs`: when its holder last had a call that succeeded. */
+  preceding(usedAtMs: number): PrecedingFailure | undefined {
+    const clock = this.#clock;
+    const endsMs = this.#givingBackEndsMs;
+    const isUnwinding =
+      usedAtMs <= this.#failedAtMs && clock.monotonicMs() < this.#outlastedAtMs + unwindingMsMax;
+    if (endsMs === undefined && !isUnwinding) return undefined;
+    const misses = this.#misses;
+    const isOutlasted = (): boolean =>
+      this.#givingBackEndsMs === undefined && (isUnwinding || this.#misses > misses);
+    return {
+      isOutage: this.isRefused || isUnwinding,
+      isOutlasted,
+      leftMs: () => (endsMs ?? Infinity) - clock.monotonicMs(),
+      handOn: () => {
+        if (isOutlasted()) this.#outlastedAtMs = clock.monotonicMs();
+      },
+    };
+  }
+}
+
+/** Undefined unless `lockd` calls servers. A client of a store takes it over, and never waits. */
+export function failuresOf(lockd: object): RecentFailures | undefined {
+  const failures = "recentFailures" in lockd && lockd.recentFailures;
+  return failures instanceof RecentFailures ? failures : undefined;
+}
+
+/** Sends a rollback, a nack, or the release of an unchanged key. */
+export function givingBack<T>(
+  failure: PrecedingFailure | undefined,
+  call: TransportCall,
+  send: (call: TransportCall) => Promise<T>,
+): Promise<T> {
+  if (failure === undefined) return send(call);
+  const leaseLeftMs = (): number => Math.min(call.leaseLeftMs?.() ?? 0, failure.leftMs());
+  return send({ ...call, leaseLeftMs }).finally(failure.handOn);
+}
