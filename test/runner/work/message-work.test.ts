@@ -12,9 +12,10 @@ import {
   test,
   vi,
 } from "vitest";
-import { failure } from "../../../src/api/errors.ts";
+import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { BodyOut } from "../../../src/api/lockd.ts";
 import type { ExtendRequest, NackRequest } from "../../../src/api/queues.ts";
+import type { TransportCall } from "../../../src/api/transport-call.ts";
 import { RunClock } from "../../../src/runner/fencing/deadlines.ts";
 import { Watchdog } from "../../../src/runner/fencing/watchdog.ts";
 import type { Linger } from "../../../src/runner/process/linger.ts";
@@ -51,6 +52,9 @@ interface Scenario {
   readonly visibilitySeconds?: number;
   /** The response to an extension; by default it grants what was requested. */
   readonly extend?: () => never;
+  /** Called with each nack, which fails if this throws. */
+  readonly onNack?: (call: TransportCall) => void;
+  readonly permanentExit?: number;
   readonly onSay?: () => void;
 }
 
@@ -71,8 +75,9 @@ async function workOn(scenario: Scenario): Promise<MessageWork> {
       calls.push(["ack", {}]);
       return { acked: true as const, correlationId: "c" };
     },
-    nack: async ({ intent, delaySeconds, lastError }: NackRequest) => {
+    nack: async ({ intent, delaySeconds, lastError }: NackRequest, call = {}) => {
       calls.push(["nack", { intent, delaySeconds, lastError }]);
+      scenario.onNack?.(call);
       return { requeued: true as const, metaEtag: "e3", correlationId: "c" };
     },
   };
@@ -108,6 +113,7 @@ async function workOn(scenario: Scenario): Promise<MessageWork> {
     linger: scenario.linger ?? { ms: 100, graceMs: 100 },
     nackDelayMs: 4_000,
     maxDeliveries: 3,
+    permanentExit: scenario.permanentExit,
     limit: { ms: scenario.limitMs ?? 600_000, text: "1x", graceMs: 100 },
     say(text: string) {
       output.push(text);
@@ -118,6 +124,48 @@ async function workOn(scenario: Scenario): Promise<MessageWork> {
 }
 
 const exits = (code: number) => ["sh", "-c", `exit ${code}`];
+
+describe("a command that fails while the server is away", () => {
+  /** The server is back for a call that waits for it. */
+  const awayWith = (error: Error) => (call: TransportCall) => {
+    if (call.isImmediate) throw error;
+  };
+  const refused = new LockdTransportError("transport", "no connection");
+
+  test.for([refused, failure("node_passive", "a standby")])(
+    "costs no attempt: %s",
+    async (error) => {
+      const work = await workOn({ command: exits(1), onNack: awayWith(error) });
+      await work.done;
+      const deferral = { intent: "defer", delaySeconds: 4, lastError: undefined };
+      expect(calls.slice(1)).toEqual([["nack", deferral]]);
+      expect(output.at(-1)).toContain("no failure is counted: the server was away");
+      expect(work.isRedeliveredLater).toBe(true);
+    },
+  );
+
+  test("still makes a dead letter with the permanent exit code", async () => {
+    const scenario = { command: exits(65), permanentExit: 65, onNack: awayWith(refused) };
+    await (await workOn(scenario)).done;
+    expect(calls.map(([, { intent }]) => intent)).toEqual(["permanent"]);
+  });
+
+  test("is not deferred after a refusal of its nack", async () => {
+    const onNack = awayWith(failure("queue_message_lease_mismatch", "it is another's"));
+    await (await workOn({ command: exits(1), onNack })).done;
+    expect(calls).toHaveLength(1);
+  });
+
+  test("is in doubt if the first nack may have arrived, and the deferral is refused", async () => {
+    const onNack = ({ isImmediate }: TransportCall): never => {
+      if (isImmediate)
+        throw new LockdTransportError("transport", "reset", { outcomeUnknown: true });
+      throw failure("queue_message_lease_mismatch", "it is another's");
+    };
+    await (await workOn({ command: exits(1), onNack })).done;
+    expect(output.at(-1)).toContain("it is unknown whether it is nacked");
+  });
+});
 
 describe("a command that ends by itself", () => {
   test("exit code 0 acks", async () => {
