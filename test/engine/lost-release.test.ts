@@ -46,6 +46,26 @@ test("release reports the loss after its transaction was rolled back", async () 
   expect(await engine.release(b)).toEqual(lost);
 });
 
+test.for([
+  { laterLosses: 0, result: released },
+  { laterLosses: 3, result: released },
+  { laterLosses: 4, result: lost },
+])("only later losses put a release in doubt: $laterLosses", async ({ laterLosses, result }) => {
+  const tested = testEngine();
+  const { engine } = tested;
+  const lose = async (count: number): Promise<void> => {
+    for (let left = count; left > 0; left -= 1) {
+      await staged(tested, "a");
+      await tested.clock.advance(20_000);
+    }
+  };
+  await lose(5);
+  const unchanged = await engine.acquire({ key: "a", owner: "w", txnId });
+  await engine.release({ ...unchanged, rollback: true });
+  await lose(laterLosses);
+  expect(await engine.release(unchanged)).toEqual(result);
+});
+
 test("no loss is reported after a commit, an own rollback, or with nothing staged", async () => {
   const tested = testEngine();
   const { engine, clock } = tested;
