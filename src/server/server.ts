@@ -243,6 +243,8 @@ async function drain(options: ServerOptions, router: Router, budgetMs: number): 
       telemetry.debug(sys, "shutdown.drain.wait", { active_leases: lockd.liveLeases() });
       await pause(clock, drainPollMs);
     }
+    // A transaction that still waits for a key would keep its connection open.
+    lockd.beginDrain(0);
     const remainingLeases = lockd.liveLeases();
     const elapsedMs = Math.round(clock.monotonicMs() - startedAt);
     options.onDrained?.({ activeLeases, remainingLeases, elapsedMs });

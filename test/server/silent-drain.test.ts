@@ -1,10 +1,12 @@
-/** Who is told of a drain, on each kind of store. */
+/** Who is told of a drain, on each kind of store, and who at its end. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { createClient } from "../../src/index.ts";
 import { Fleet } from "../support/fleet.ts";
+import { startRealServer } from "../support/real-server.ts";
+import { until } from "../support/until.ts";
 import { call } from "./raw-http.ts";
 
 test.for([
@@ -45,5 +47,19 @@ test.for([
     expect(lease.signal.aborted).toBe(store.isAnnounced);
     await lease.release();
   }
+  await stopped;
+});
+
+test("the end of a drain refuses a transaction that still waits for a key", async (context) => {
+  const server = await startRealServer({ drainGraceMs: 200 });
+  context.onTestFinished(() => server.stop());
+  const { lockd } = server;
+  await lockd.acquire({ key: "b", owner: "w", ttlSeconds: 600 });
+  const { txnId } = await lockd.acquire({ key: "a", owner: "w", ttlSeconds: 600 });
+  const body = JSON.stringify({ key: "b", owner: "w", txn_id: txnId, block_seconds: 0 });
+  const waiting = call(`${server.url}/v1/acquire`, { body });
+  await until(async () => (await lockd.status({ key: "b" })).waiters === 1);
+  const stopped = server.stop();
+  expect(await waiting).toMatchObject({ status: 503, json: { error: "shutdown_draining" } });
   await stopped;
 });

@@ -227,6 +227,10 @@ export class EngineQueues implements api.ServedQueues {
     return this.#deps.directory.liveLeases(nowMs);
   }
 
+  hasDeliveryIn(txnId: string, nowMs: number): boolean {
+    return this.#deps.directory.hasDeliveryIn(txnId, nowMs);
+  }
+
   /** Stops background work. */
   close(): void {
     this.#deps.directory.close();

@@ -23,8 +23,8 @@ export class QueueDirectory {
   readonly #queues = new Map<string, LiveQueue>();
   /** The queue that was opened last, which a batch looks up for each of its messages. */
   #last: LiveQueue | undefined;
-  /** When each of this process's deliveries expires, by message id. */
-  readonly #held = new Map<string, number>();
+  /** This process's deliveries, by message id. */
+  readonly #held = new Map<string, { readonly expiresAtMs: number; readonly txnId: string }>();
   /** For each queue, the enqueues being written whose messages no consumer is reserved for. */
   readonly #enqueues = new BusyMap<string, number>();
   /** Consumers that wait for a message, over all queues. */
@@ -60,10 +60,17 @@ export class QueueDirectory {
 
   /** How many of this process's deliveries are still leased. */
   liveLeases(nowMs: number): number {
-    for (const [messageId, expiresAtMs] of this.#held) {
+    for (const [messageId, { expiresAtMs }] of this.#held) {
       if (expiresAtMs <= nowMs) this.#held.delete(messageId);
     }
     return this.#held.size;
+  }
+
+  /** True if one of them belongs to this transaction. Only a drain asks, so a search will do. */
+  hasDeliveryIn(txnId: string, nowMs: number): boolean {
+    return [...this.#held.values()].some(
+      (held) => held.txnId === txnId && held.expiresAtMs > nowMs,
+    );
   }
 
   /** Runs `use` with the queue, which is not evicted meanwhile. */
@@ -100,7 +107,10 @@ export class QueueDirectory {
   /** This process wrote a message; undefined: it is gone. */
   changed(at: MessageLocator, message: Message | undefined): void {
     if (message?.lease === undefined) this.#held.delete(at.messageId);
-    else this.#held.set(at.messageId, message.notVisibleUntilMs);
+    else {
+      const held = { expiresAtMs: message.notVisibleUntilMs, txnId: message.lease.txnId };
+      this.#held.set(at.messageId, held);
+    }
     this.peek(at)?.changed(at.messageId, message);
   }
 

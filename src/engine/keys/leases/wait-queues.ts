@@ -58,6 +58,8 @@ interface Position {
 
 export interface Waiter extends Position, WaitTarget {
   readonly owner: string;
+  /** The transaction that its request names. */
+  readonly txnId?: string | undefined;
   /** Undefined when the waiter is done: served or failed. Never rejects. */
   attempt(ahead: Ahead): Promise<Blocked | undefined>;
   /** The record of a key that is being freed, with a lease for this waiter if it can have one. */
@@ -219,10 +221,10 @@ export class WaitQueues {
     for (const queue of this.#allQueues()) this.#wakeQueue(queue);
   }
 
-  /** Fails every waiter, or those of one request. */
-  failAll(error: () => LockdError, only?: Pick<Waiter, "name" | "keyHash">): void {
-    for (const waiter of this.#allQueues(only?.name).flatMap(({ waiters }) => waiters)) {
-      if (only !== undefined && waiter.keyHash !== only.keyHash) continue;
+  /** Fails the waiters that `isMeant` selects, for one key or for any. */
+  failAll(error: () => LockdError, isMeant: (waiter: Waiter) => boolean, name?: string): void {
+    for (const waiter of this.#allQueues(name).flatMap(({ waiters }) => waiters)) {
+      if (!isMeant(waiter)) continue;
       waiter.gone = true;
       waiter.reject(error());
       this.leave(waiter);

@@ -13,7 +13,7 @@ import type { WaitTarget } from "../../../ports/waiter-registry.ts";
 import type { HeldByOther } from "./grant.ts";
 import type { Ahead, Blocked, Waiter, WaitQueues } from "./wait-queues.ts";
 
-export interface WaitRequest<Won> extends WaitTarget, Pick<Waiter, "owner" | "keyHash"> {
+export interface WaitRequest<Won> extends WaitTarget, Pick<Waiter, "owner" | "keyHash" | "txnId"> {
   /** undefined: for ever. */
   readonly waitMs: number | undefined;
   /** The holder, if the caller has just seen one. */
@@ -46,14 +46,14 @@ export async function wait<Won extends { readonly kind: string }>(
   deps: {
     readonly clock: Clock;
     readonly waitQueues: () => WaitQueues;
-    readonly refuseWhenDraining: () => void;
+    readonly refuseWhenDraining: (txnId?: string) => void;
   },
   request: WaitRequest<Won>,
   call: LockdCall,
 ): Promise<Won | Blocked> {
-  const { name, slots, owner, keyHash, waitMs } = request;
+  const { name, slots, owner, keyHash, txnId, waitMs } = request;
   // A drain that began during the first attempt has failed only those who waited by then.
-  deps.refuseWhenDraining();
+  deps.refuseWhenDraining(txnId);
   const waitQueues = deps.waitQueues();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
@@ -66,6 +66,7 @@ export async function wait<Won extends { readonly kind: string }>(
     slots,
     owner,
     keyHash,
+    txnId,
     reject,
     gone: false,
     isHanded: false,
