@@ -1,12 +1,16 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import type { TransportCall } from "../api/transport-call.ts";
 import { Flags, keyArgs, leaseFlags, outputFlag } from "../cli/flags.ts";
 import { LeaseCommand } from "../cli/lease/lease-command.ts";
 import { noteShortLease } from "../cli/lease/lease-notes.ts";
 import { timeText } from "../cli/lease/lease-output.ts";
+import { renewThroughOutage } from "../cli/lease/repeated-renewal.ts";
 import { exportLine } from "../cli/output/eval-output.ts";
 import { formatOf, jsonText, writeOut } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
 import { renewalSeconds } from "../cli/shell/shell-rules.ts";
+import { type Hold, heldSince } from "../client/leases/lease-keeper.ts";
+import { SystemClock } from "../platform/clock.ts";
 import { isoTime } from "../platform/text.ts";
 import { parseTimeLimit, parseTtlSeconds } from "../platform/values.ts";
 
@@ -15,6 +19,7 @@ export default class KeepAlive extends LeaseCommand {
   static override description =
     "The lease then ends --ttl from now. With --every below 30s, or for a lease that this shell " +
     "has not acquired, the default is 30s. " +
+    "After its first renewal, --every outlasts an outage until about 6s before the lease ends. " +
     "Exit code 6: the lease is lost; stop what it guarded.";
   static override examples = ["lockd keepalive --ttl 1m", "lockd keepalive --ttl 30s --every 10s"];
   static override args = keyArgs;
@@ -39,13 +44,18 @@ export default class KeepAlive extends LeaseCommand {
       txn: "optional",
     });
     const ttlSeconds = typedSeconds ?? renewalSeconds(known, everyMs);
-    let isFirst = true;
+    const clock = new SystemClock();
+    const renew = async (how: TransportCall) => {
+      const times = { sentAt: clock.monotonicMs(), renewedAt: performance.now() };
+      const { expiresAtUnix } = await lockd.keepAlive({ ...lease, ttlSeconds }, how);
+      return { ...lease, ...times, expiresAtUnix, ttlSeconds };
+    };
+    let hold: Hold | undefined;
     do {
-      const renewedAt = performance.now();
-      const { expiresAtUnix } = await lockd.keepAlive({ ...lease, ttlSeconds }, call);
-      if (isFirst) await noteShortLease(lockd, { ...lease, expiresAtUnix, ttlSeconds, renewedAt });
-      isFirst = false;
-      await writeOut(rendered(expiresAtUnix, output, everyMs > 0));
+      const renewed = await (hold ? renewThroughOutage(renew, call, { clock, hold }) : renew(call));
+      const grantedMs = hold?.ttlMs ?? (await noteShortLease(lockd, renewed)) * 1_000;
+      hold = heldSince(renewed.sentAt, grantedMs);
+      await writeOut(rendered(renewed.expiresAtUnix, output, everyMs > 0));
     } while (everyMs > 0 && (await sleep(everyMs, true, call).catch(() => false)));
   }
 }
