@@ -23,6 +23,20 @@ export function noteRelease(oracle: Oracle, request: Packet): void {
     !isAborted || !["transaction", "txDequeue"].includes(holder.call.kind);
 }
 
+/** A plain commit that is sent later than this after its work has failed has waited. */
+const promptMs = 5;
+
+/** Only where nothing but restarts happens is a clean-up known to follow its failure at once. */
+export function noteCleanUp(oracle: Oracle, [, name, args]: Packet): void {
+  const { lease_id: leaseId, rollback, intent = "failure" } = Object(args);
+  const holder = oracle.holders.find(({ leaseIds }) => leaseIds.has(leaseId));
+  if (holder?.cutOffMs === undefined || !holder.stage.plan.hasOnlyRestarts) return;
+  const isLate = holder.stage.scheduler.now > holder.cutOffMs + promptMs;
+  holder.isCommittedLate ||= name === "release" && rollback !== true && isLate;
+  holder.isFailureCounted ||= name === "queue.nack" && intent === "failure";
+  if (name === "queue.nack" && intent === "defer") oracle.count("deferrals after a failed call");
+}
+
 /** For a response that the library still waits for. */
 export function noteLoss(oracle: Oracle, request: Packet, [, , error]: Packet): void {
   const holder = lostCodes.includes(Object(error).error) ? holderOf(oracle, request) : undefined;
@@ -42,6 +56,10 @@ export function checkHolder(oracle: Oracle, holder: Holder): void {
     if (holder.isExcused) oracle.count("halves committed as documented");
     else oracle.violate("finished", name, "half of its work is committed");
   }
+  if (holder.isCommittedLate && isCommitted(draftOf(mark))) {
+    oracle.violate("clean-up", name, "its clean-up waited for the restart, and committed half");
+  }
+  if (holder.isFailureCounted) oracle.violate("attempt", name, "a restart has cost it an attempt");
   if (holder.isReleasedUnasked) {
     oracle.violate("own release", name, "the library released its lease during the work");
   }
@@ -56,6 +74,9 @@ export function checkHolder(oracle: Oracle, holder: Holder): void {
   }
   const hasGivenUp = error instanceof WorkFailed || error instanceof Aborted;
   if (!stage.plan.hasOnlyRestarts || !holder.hasBegun || hasGivenUp) return;
+  // A plain commit does not wait after the failure of another call of its client.
+  const isPlain = holder.commitsAtClose || kind === "attachSession";
+  if (holder.hasFailedRead || (isPlain && program.hasFailedRead)) return;
   if (error !== undefined || (places.length > 0 && !isCommitted(mark))) {
     oracle.violate("patience", name, `a restart has cost its work: ${error ?? "no commit"}`);
   }

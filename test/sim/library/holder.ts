@@ -37,6 +37,13 @@ export class Holder {
   isToldOfDrain = false;
   isReleasedUnasked = false;
   isLossKnown = false;
+  isCommittedLate = false;
+  isFailureCounted = false;
+  hasFailedRead = false;
+  /** When a read without a lease ended its work, while no server was listening. */
+  cutOffMs: number | undefined;
+  /** The leases of its keys and messages, also after the work. */
+  readonly leaseIds = new Set<string>();
   protected atSignal: "stops" | "passes it on" | "ignores it";
 
   constructor(stage: Stage, program: Program, way: Call["kind"]) {
@@ -57,6 +64,7 @@ export class Holder {
   takes(lease: TransactionKey): void {
     this.stage.oracle.workBegins(this.call, lease);
     this.leases.push(lease);
+    this.leaseIds.add(lease.leaseId);
   }
 
   /** The steps that change these keys. */
@@ -78,11 +86,26 @@ export class Holder {
     return [
       (options) => state.save({ mark: draftOf(mark), run }, options),
       rng.chance(0.3) ? () => this.#hurry(read) : read,
+      ...this.plainReads(),
       rng.pick<Step>([
         (options) => state.save({ mark, run }, options),
         (options) => state.mutate(`/mark=${mark}`, options),
       ]),
     ];
+  }
+
+  /** Steps that do not wait for a restart. */
+  plainReads(): Step[] {
+    const { stage, program } = this;
+    const read: Step = (options) =>
+      program.client.loadOr("prices", {}, options).catch((error: unknown) => {
+        program.hasFailedRead = true;
+        this.hasFailedRead = true;
+        const isAway = stage.nodes.every((node) => !stage.isListening(node));
+        if (isAway) this.cutOffMs = stage.scheduler.now;
+        throw error;
+      });
+    return stage.plan.hasPlainReads ? [read, read, read] : [];
   }
 
   /**

@@ -13,7 +13,10 @@ export function holdKey(stage: Stage, program: Program): Promise<void> {
   const { rng } = program;
   // Only work that changes nothing and goes on to its end can overlook an eviction.
   const isLock = stage.plan.troubles.includes("evicted") && rng.chance(0.6);
-  const way = rng.pick(isLock ? (["withLease", "transaction"] as const) : keyWays);
+  // Only a block commits after a failed read.
+  const isBlock = stage.plan.hasPlainReads && rng.chance(0.4);
+  const usual = isBlock ? (["usingLease"] as const) : keyWays;
+  const way = rng.pick(isLock ? (["withLease", "transaction"] as const) : usual);
   const holder = new KeyHolder(stage, program, way);
   if (isLock) holder.useAsLock();
   return stage.oracle.follow(holder.call, holder[way]());
@@ -88,7 +91,7 @@ class KeyHolder extends Holder {
   async usingLease(): Promise<void> {
     await using lease = await this.#acquire();
     this.takes(lease);
-    lease.rollbackOnDispose = this.#rng.chance(0.7);
+    lease.rollbackOnDispose = this.#rng.chance(this.stage.plan.hasPlainReads ? 0.3 : 0.7);
     // A disposer cannot see an exception.
     this.mayCommitUnfinished = !lease.rollbackOnDispose;
     await this.finish(lease.signal, this.changes([lease]));
@@ -154,14 +157,21 @@ class KeyHolder extends Holder {
       await lease.release({ rollback: true }).catch((cause) => this.stage.oracle.onError(cause));
       throw error;
     }
-    await (this.#rng.chance(0.7) ? lease.release() : lease.close());
-    if (this.#rng.chance(0.7)) return;
+    const isAsked = lease.rollbackOnDispose || this.#rng.chance(0.5);
+    if (!isAsked) await lease[Symbol.asyncDispose]();
+    else await (this.#rng.chance(0.7) ? lease.release() : lease.close());
+    if (this.#rng.chance(0.5)) await this.#rollBackLate(lease, isAsked);
+  }
+
+  /** As a `finally` block does. The library warns only of a commit that was not asked for. */
+  async #rollBackLate(lease: LeaseSession, isAsked: boolean): Promise<void> {
+    const { program, call, stage } = this;
+    const isWarned = (): boolean => program.warnings.has("client.lease.late_rollback");
+    const wasWarned = isWarned();
     await lease.release({ rollback: true });
-    if (this.program.warnings.has("client.lease.late_rollback")) return;
-    this.stage.oracle.violate(
-      "late rollback",
-      this.call.mark,
-      "it undid nothing, and did not warn",
-    );
+    // A client warns only once, and its `close` may have committed first.
+    if (wasWarned || program.releasesSessions || isWarned() !== isAsked) return;
+    const text = isAsked ? "it warned after the program's own commit" : "it did not warn";
+    stage.oracle.violate("late rollback", call.mark, text);
   }
 }

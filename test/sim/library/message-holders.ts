@@ -182,13 +182,16 @@ class Receiver {
     oracle.jobBegins(this.#program, message);
     oracle.ledger.markAck(message, holder.call.mark);
     holder.call.places = [queue];
+    // The messages of a batch are nacked only when all work has ended, maybe after the restart.
+    if (this.#way !== "dequeueBatch") holder.leaseIds.add(message.leaseId);
     return holder;
   }
 
   /** A nack commits the state of a message, so that does not get the holder's mark. */
   #steps(holder: Holder, message: TransactionMessage): Step[] {
-    const writes = message.state === undefined ? [] : holder.writes(message.state, "state");
-    return [...writes, (options) => message.extend(options)];
+    const { state } = message;
+    const work = state === undefined ? holder.plainReads() : holder.writes(state, "state");
+    return [...work, (options) => message.extend(options)];
   }
 
   async #stepsIn(tx: Transaction, holder: Holder, message: TransactionMessage): Promise<Step[]> {

@@ -12,14 +12,16 @@ export const librarySources: Sources = {
     "client/consumers/consumer-group",
     "client/jobs/define-queue",
     "client/transports/http/http-lockd",
+    "client/transports/http/call-places",
     "server/server",
   ],
   isCopied: (file) =>
     (/^client\/(client$|jobs\/|leases\/|queue\/|consumers\/|txn\/)/.test(file) &&
       // It uses `import.meta`, which a copy lacks.
       file !== "client/queue/extending-thread") ||
-    /^client\/transports\/http\/(http-lockd|http-queues|remote-caller|remote-call)$/.test(file) ||
-    /^client\/retry\/(server-policy|restart-wait)$/.test(file) ||
+    /^client\/transports\/http\/(http-(lockd|queues)|remote-call(er)?|outgoing-call)$/.test(file) ||
+    file === "client/transports/http/call-places" ||
+    /^client\/retry\/(server-policy|restart-wait|failover|recent-failures)$/.test(file) ||
     file === "server/server" ||
     file === "features/query/client/query-calls",
 };
@@ -46,7 +48,7 @@ export interface LibraryMutant {
   readonly name: string;
   /** The check that must notice it. */
   readonly property: Property;
-  readonly scenario?: StageOptions["scenario"];
+  readonly scenario?: Exclude<StageOptions["scenario"], "outage">;
   /** Chooses the seeds that are searched. Default: all. */
   readonly needs?: (plan: Plan) => boolean;
   readonly patches: readonly Patch[];
@@ -120,10 +122,28 @@ const holderMutants: readonly LibraryMutant[] = [
     patches: [[session, "this.#commitAfterClose()", "this.endLease(o)"]],
   },
   {
-    name: "a holder's rollback after a commit is silent",
+    name: "a holder's rollback after a disposal is silent",
     property: "late rollback",
     needs: holdsKeys,
     patches: [[session, "this.#warnIfCommitted()", "undefined"]],
+  },
+  {
+    name: "a holder's rollback after its own commit warns",
+    property: "late rollback",
+    needs: holdsKeys,
+    patches: [[session, " && lease.isReleasedUnasked", ""]],
+  },
+  {
+    name: "a disposal after a failed read waits for the restart",
+    property: "clean-up",
+    needs: (plan) => restarts(plan) && plan.hasPlainReads,
+    patches: [["client/leases/release-wait", 'kind === "meant commit"', 'kind !== "rollback"']],
+  },
+  {
+    name: "a nack after a failed read counts",
+    property: "attempt",
+    needs: (plan) => !holdsKeys(plan) && plan.hasOnlyRestarts && plan.hasPlainReads,
+    patches: [["client/queue/send-nack", "if (!counts || ", "if (true || "]],
   },
   {
     name: "a holder waits only 2 s for a restart",

@@ -6,7 +6,7 @@ import type { TransactionMessage } from "../../../src/client/txn/txn-types.ts";
 import type { Violation } from "../violation.ts";
 import { checkEnqueues } from "./enqueue-checks.ts";
 import type { Holder } from "./holder.ts";
-import { checkHolder, noteLoss, noteRelease } from "./holder-checks.ts";
+import { checkHolder, noteCleanUp, noteLoss, noteRelease } from "./holder-checks.ts";
 import { WorkFailed } from "./key-calls.ts";
 import { type Holding, Ledger } from "./ledger.ts";
 import { troubles, ways } from "./plan.ts";
@@ -27,6 +27,8 @@ export type Property =
   | "known loss"
   | "late rollback"
   | "patience"
+  | "clean-up"
+  | "attempt"
   | "order"
   | "independence"
   | "duplicate"
@@ -56,6 +58,8 @@ export const situations = [
   "signals at which work ignores it",
   "halves committed as documented",
   "losses after a drain",
+  "deferrals after a failed call",
+  "keys granted during a drain",
   "evicted",
   ...troubles,
   ...ways.map((way) => `commits by ${way}` as const),
@@ -187,6 +191,7 @@ export class Oracle {
 
   onRequest(request: Packet): void {
     noteRelease(this, request);
+    noteCleanUp(this, request);
     const [, name, args] = request;
     const { dedupe_key: own, idempotency_key: repeatKey = own } = Object(args);
     if (!String(name).startsWith("queue.enqueue") || repeatKey === undefined) return;

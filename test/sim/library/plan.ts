@@ -78,6 +78,8 @@ export interface Plan {
   readonly hasOlderServers: boolean;
   /** Nothing happens but planned restarts, one at a time, so no holder may lose its work. */
   readonly hasOnlyRestarts: boolean;
+  /** Holders also read without a lease. That fails in a restart, and their clean-up follows it. */
+  readonly hasPlainReads: boolean;
 }
 
 export const calmPlan: Plan = {
@@ -88,11 +90,18 @@ export const calmPlan: Plan = {
   losesWrites: false,
   hasOlderServers: false,
   hasOnlyRestarts: false,
+  hasPlainReads: false,
 };
 
 export function drawPlan(rng: Rng): Plan {
   const plan = drawCallPlan(rng);
-  return rng.chance(0.4) ? drawHolderPlan(rng, plan) : plan;
+  if (!rng.chance(0.4)) return plan;
+  const ofHolders = drawHolderPlan(rng, plan);
+  if (!rng.chance(0.4)) return ofHolders;
+  const reading = { ...ofHolders, hasPlainReads: true, focus: [...ofHolders.focus, "get"] };
+  if (rng.chance(0.7)) return reading;
+  const restarts = { troubles: ["server drained"], hasOnlyRestarts: true } as const;
+  return { ...reading, ...restarts, damping: 0, hasOlderServers: false };
 }
 
 /** Holders meet the same troubles, and more of those that might end their leases for them. */
@@ -131,5 +140,6 @@ function drawCallPlan(rng: Rng): Plan {
     losesWrites: workload === "keys" && rng.chance(0.25),
     hasOlderServers: rng.chance(0.5),
     hasOnlyRestarts: false,
+    hasPlainReads: false,
   };
 }

@@ -1,6 +1,7 @@
 /** One life of a program: the product's client on a simulated clock and network. */
 import type { ConsumerGroup } from "../../../src/client/consumers/consumer-types.ts";
 import type { LockdClient } from "../../../src/client/types.ts";
+import type { SimNode } from "../node.ts";
 import type { Rng } from "../rng.ts";
 import { SimProgram } from "../sim-program.ts";
 import { Sockets } from "./sockets.ts";
@@ -16,9 +17,12 @@ export class Program extends SimProgram {
   readonly name: string;
   readonly rng: Rng;
   readonly client: LockdClient;
+  readonly sockets: readonly Sockets[];
   readonly isDrainAware: boolean;
   /** The events of which the library has warned. */
   readonly warnings = new Set<string>();
+  /** Called before each attempt of a call, also if no server listens. */
+  beforeRequest: (step: string) => void = () => {};
   /** Called when a call leaves the program, and just before a response reaches it. */
   onStep: (step: string, moment: "call" | "response") => void = () => {};
   consumers: ConsumerGroup | undefined;
@@ -26,9 +30,12 @@ export class Program extends SimProgram {
   closed: Promise<void> | undefined;
   /** True once it has begun to close its client with that option. */
   releasesSessions = false;
+  /** True once a read without a lease has failed, after which a plain commit may fail too. */
+  hasFailedRead = false;
   #abort = new AbortController();
 
-  constructor(stage: Stage, name: string) {
+  /** It has an endpoint for each of `servers`. */
+  constructor(stage: Stage, name: string, servers: readonly SimNode[] = stage.nodes) {
     const rng = stage.rng.fork(name);
     super(stage.scheduler, rng.chance(0.3) ? rng.between(-20_000, 20_000) : 0);
     this.name = name;
@@ -39,7 +46,8 @@ export class Program extends SimProgram {
       troubles.includes("server drained") &&
       rng.chance(0.25)
     );
-    const endpoints = stage.nodes.map((node) => new Sockets(stage, this, node).url);
+    this.sockets = servers.map((node, at) => new Sockets(stage, this, node, at + 1));
+    const endpoints = this.sockets.map(({ url }) => url);
     const warn = (event: string, fields?: object): void => {
       this.warnings.add(event);
       stage.note(`${name} warns ${event}`, JSON.stringify(fields));

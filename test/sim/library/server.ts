@@ -1,5 +1,6 @@
 /** A server's end of one call: the product's WebSocket call and routes, on a simulated node. */
 import type { IncomingMessage } from "node:http";
+import { failure } from "../../../src/api/errors.ts";
 import type { LockdCall, MutateRequest } from "../../../src/api/lockd.ts";
 import type { AnyPlainOperation } from "../../../src/api/operations/operation.ts";
 import type { Packet } from "../../../src/api/websocket/protocol.ts";
@@ -25,10 +26,15 @@ export class EngineWithLql extends Engine {
   }
 }
 
+interface Server {
+  readonly node: SimNode;
+  readonly life: ServerLife;
+  readonly isStandby: boolean;
+}
+
 /** Begins the call in `packet`. `respond` gets the JSON of each packet for the client. */
 export function serve(
-  node: SimNode,
-  life: ServerLife,
+  { node, life, isStandby }: Server,
   [id, name, args, context = {}]: Packet,
   respond: (text: string, isLast: boolean) => void,
 ): WebSocketCall {
@@ -41,7 +47,7 @@ export function serve(
     end: (_id, text) => respond(text, true),
     retire() {},
   };
-  const router = routerOf(node);
+  const router = routerOf(node, isStandby);
   const call = new WebSocketCall({
     id,
     context: Object(context),
@@ -62,7 +68,7 @@ function routeOf(name: string): WebSocketRoute {
 }
 
 /** A router without rights, limits and logs. */
-function routerOf({ lockd }: SimNode): Router {
+function routerOf({ lockd }: SimNode, isStandby: boolean): Router {
   const router = {
     lockd,
     log: { recordSuccess() {}, recordFailure() {} },
@@ -70,7 +76,10 @@ function routerOf({ lockd }: SimNode): Router {
     callerOf() {},
     enter() {},
     leave() {},
-    runAsOwner: (_observed: unknown, run: () => Promise<void>) => run(),
+    runAsOwner(_observed: unknown, run: () => Promise<void>) {
+      if (isStandby) throw failure("node_passive", "a standby", { retryAfterMs: 1_000 });
+      return run();
+    },
   };
   return router as never;
 }

@@ -63,7 +63,8 @@ export class ServerLife {
     const options = {
       clock: new SimClock({ scheduler, hardware, process }),
       telemetry: silentTelemetry,
-      drainGraceMs: rng.pick(drainGracesMs),
+      // Most holders would be done before the end of a drain.
+      drainGraceMs: rng.pick(plan.hasPlainReads ? [0, 0, 0, 0, 1_000] : drainGracesMs),
       shutdownTimeoutMs,
       // An older server announces its drain, as if its leases ended with it.
       keepsLeases: !plan.hasOlderServers,

@@ -16,10 +16,13 @@ import { productShutdown } from "./mutants.ts";
 import { playOverlap } from "./overlap.ts";
 import { drawPlan, type Plan } from "./plan.ts";
 import { replaceSockets } from "./sockets.ts";
-import { Stage, type StageOptions } from "./stage.ts";
+import { type LibraryCode, Stage, type StageOptions } from "./stage.ts";
 import { playStall } from "./stall.ts";
 
-const library = { clientOver, defineQueue, startConsumers, HttpLockd };
+export async function productCode(): Promise<LibraryCode> {
+  const library = { clientOver, defineQueue, startConsumers, HttpLockd, lanePlaces };
+  return { ...library, ...(await productShutdown()) };
+}
 
 export interface LibraryReport extends Replayed {
   readonly seed: number;
@@ -65,6 +68,12 @@ async function applyOutcomes({ nodes, oracle, rng }: Stage): Promise<void> {
 
 const scenarios = { faults: playOut, overlap: playOverlap, stall: playStall };
 
+export type Scenario = keyof typeof scenarios;
+
+interface SeedOptions extends Partial<StageOptions> {
+  readonly scenario?: Scenario;
+}
+
 /** The plan that a seed has in the scenario `faults`. */
 export function planOf(seed: number): Plan {
   return drawPlan(new Rng(seed, "library").fork("plan"));
@@ -73,12 +82,21 @@ export function planOf(seed: number): Plan {
 /** Runs one seed to its end, or to its first violation. */
 export async function runLibrarySeed(
   seed: number,
-  { trace = false, code: copy, scenario = "faults" }: Partial<StageOptions> = {},
+  { trace = false, code: copy, scenario = "faults" }: SeedOptions = {},
 ): Promise<LibraryReport> {
-  // Programs do on purpose what the library warns of.
-  const restoreWarnings = replaced(process, "emitWarning", () => () => {});
-  const code = copy ?? { ...library, ...(await productShutdown()) };
+  const code = copy ?? (await productCode());
   const stage = new Stage(new Rng(seed, "library"), { code, trace, scenario });
+  // Programs make few calls at once, so only narrow lanes make them wait in the client.
+  const isNarrow = scenario === "faults" && seed % 4 === 0;
+  const restoreLanes = replaced(code.lanePlaces, "all", (places) => (isNarrow ? 1 : places));
+  await playOn(stage, scenarios[scenario]).finally(restoreLanes);
+  const { counts, violations } = stage.oracle;
+  const { hash: traceHash, lines } = stage.trace;
+  return { seed, counts, violations, traceHash, trace: lines };
+}
+
+/** Runs virtual time until `play` has ended, or until the first violation. */
+export async function playOn(stage: Stage, play: (stage: Stage) => Promise<void>): Promise<void> {
   const { oracle, scheduler } = stage;
   stage.note(JSON.stringify(stage.plan));
   const repeatKey = () => `key-${stage.nextNumber()}`.padEnd(16, "-");
@@ -86,12 +104,11 @@ export async function runLibrarySeed(
     isolate(stage.rng.fork("ids")),
     replaced(crypto, "randomUUID", () => repeatKey as never),
     replaceSockets(stage),
-    restoreWarnings,
-    // Programs make few calls at once, so only narrow lanes make them wait in the client.
-    replaced(lanePlaces, "all", (places) => (scenario === "faults" && seed % 4 === 0 ? 1 : places)),
+    // Programs do on purpose what the library warns of.
+    replaced(process, "emitWarning", () => () => {}),
   ];
   let isDone = false;
-  scenarios[scenario](stage).then(
+  play(stage).then(
     () => (isDone = true),
     (error: unknown) => oracle.crashed(error),
   );
@@ -103,6 +120,4 @@ export async function runLibrarySeed(
     const open = oracle.calls.filter(({ heard, program }) => program.isAlive && !heard);
     oracle.violate("progress", open.map(({ mark }) => mark).join(), "the run hangs");
   }
-  const { hash: traceHash, lines } = stage.trace;
-  return { seed, counts: oracle.counts, violations: oracle.violations, traceHash, trace: lines };
 }

@@ -29,6 +29,8 @@ const shownMax = 600;
 /** The connections of one program to one server. */
 export class Sockets {
   readonly url: string;
+  /** `cut off`: connections are refused. `standby`: calls are, with `node_passive`. */
+  state: "serving" | "cut off" | "standby" = "serving";
   readonly #stage: Stage;
   readonly #program: Program;
   readonly #node: SimNode;
@@ -36,8 +38,8 @@ export class Sockets {
   readonly #awaited = new Map<WebSocketCall, Connection>();
   #onIdle: (() => void) | undefined;
 
-  constructor(stage: Stage, program: Program, node: SimNode) {
-    this.url = `http://${node.name}.${program.name}:1`;
+  constructor(stage: Stage, program: Program, node: SimNode, port: number) {
+    this.url = `http://${node.name}.${program.name}:${port}`;
     this.#stage = stage;
     this.#program = program;
     this.#node = node;
@@ -46,6 +48,7 @@ export class Sockets {
 
   async call(packet: OutgoingPacket, limits: AttemptLimits): Promise<WebSocketOutcome> {
     limits.signal?.throwIfAborted();
+    this.#program.beforeRequest(packet.text.slice(1, packet.text.indexOf('"', 1)));
     if (!this.#isListening || !this.#program.isAlive) {
       await this.#program.sleep(1);
       return unsentFault(new Error("the connection was refused"));
@@ -68,8 +71,11 @@ export class Sockets {
     connection.onLost = fail;
     handler.onRequestStart(controller);
     connection.toServer(() => {
+      const refusal = this.state === "standby" ? '{"error":"node_passive"}' : "";
       connection.toClient(() => {
-        handler.onResponseStart(controller, 200, { "content-length": "0" });
+        const headers = { "content-length": `${refusal.length}` };
+        handler.onResponseStart(controller, refusal === "" ? 200 : 503, headers);
+        if (refusal !== "") handler.onResponseData(controller, Buffer.from(refusal));
         handler.onResponseEnd(controller, {});
       });
       connection.close();
@@ -89,8 +95,14 @@ export class Sockets {
     }
   }
 
+  /** Resets the open connections, and refuses new ones. */
+  cutOff(): void {
+    this.state = "cut off";
+    for (const connection of this.#awaited.values()) connection.break();
+  }
+
   get #isListening(): boolean {
-    return this.#node.process.up && this.#stage.lifeOf(this.#node).isListening;
+    return this.state !== "cut off" && this.#stage.isListening(this.#node);
   }
 
   #forget(call: WebSocketCall): void {
@@ -103,6 +115,7 @@ export class Sockets {
     const program = this.#program;
     const node = this.#node;
     const life = stage.lifeOf(node);
+    const wasStopping = life.isStopping;
     const request: Packet = JSON.parse(`[${stage.nextNumber()},${packet.text}]`);
     const id = request[0];
     const name = String(request[1]);
@@ -126,6 +139,8 @@ export class Sockets {
     const respond = (text: string, isLast: boolean): void => {
       stage.note(`${node.name} responds to #${id}`, text.slice(0, shownMax));
       if (text.includes('"internal_error"')) stage.oracle.crashed(text);
+      const isGrant = name === "acquire" && text.includes('"lease_id"');
+      if (isGrant && wasStopping) stage.oracle.count("keys granted during a drain");
       const { announcesDrain } = life;
       const arrive = (): void => {
         isDraining = announcesDrain;
@@ -148,7 +163,7 @@ export class Sockets {
     stage.oracle.onRequest(request);
     stage.note(`${program.name} sends #${id} ${name} to ${node.name}`, shown(packet.text));
     connection.toServer(() => {
-      served = serve(node, life, request, respond);
+      served = serve({ node, life, isStandby: this.state === "standby" }, request, respond);
     });
     program.onStep(name, "call");
     return call;
@@ -161,6 +176,7 @@ function shown(text: string): string {
 
 /** Leads the connections of all clients to the stage's sockets. The result undoes that. */
 export function replaceSockets(stage: Stage): () => void {
+  const { prototype } = stage.code.Connections ?? Connections;
   const used = new WeakMap<Connections, Set<Sockets>>();
   const socketsTo = (connections: Connections, { url }: Endpoint): Sockets => {
     const sockets = stage.sockets.get(url) as Sockets;
@@ -186,7 +202,7 @@ export function replaceSockets(stage: Stage): () => void {
     },
   };
   const restores = Object.entries(members).map(([name, member]) =>
-    replaced(Connections.prototype, name as never, () => member as never),
+    replaced(prototype, name as never, () => member as never),
   );
   return () => {
     for (const restore of restores) restore();

@@ -2,6 +2,8 @@
 import type { clientOver } from "../../../src/client/client.ts";
 import type { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import type { defineQueue } from "../../../src/client/jobs/define-queue.ts";
+import type { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
+import type { Connections } from "../../../src/client/transports/http/connections.ts";
 import type { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { drawFaults, Faults } from "../faults.ts";
@@ -17,20 +19,23 @@ import { EngineWithLql } from "./server.ts";
 import { ServerLife, type StopServer } from "./shutdown.ts";
 import type { Sockets } from "./sockets.ts";
 
-/** The product, or a copy of it with a seeded bug. */
+/** The product, a copy of it with a seeded bug, or the library of a release. */
 export interface LibraryCode {
   readonly clientOver: typeof clientOver;
   readonly startConsumers: typeof startConsumers;
   readonly HttpLockd: typeof HttpLockd;
   readonly defineQueue: typeof defineQueue;
   readonly stopServer: StopServer;
+  readonly lanePlaces: typeof lanePlaces;
+  /** Only for a release, which shares no file with the product. */
+  readonly Connections?: typeof Connections;
 }
 
 export interface StageOptions {
   readonly code: LibraryCode;
   readonly trace: boolean;
-  /** `faults` checks safety; the others check progress, and have no further faults. */
-  readonly scenario: "faults" | "overlap" | "stall";
+  /** `faults` checks safety; the others have no faults but their own. */
+  readonly scenario: "faults" | "overlap" | "stall" | "outage";
 }
 
 export class Stage {
@@ -57,7 +62,7 @@ export class Stage {
     this.plan = scenario === "faults" ? drawPlan(rng.fork("plan")) : calmPlan;
     this.scheduler = new Scheduler(rng.fork("ties"));
     this.trace = new Trace(isTraced);
-    const exclusive = rng.chance(0.6);
+    const exclusive = rng.chance(0.6) || scenario === "outage";
     const rates = [...drawFaults(rng.fork("rates"), { exclusive, clockFaults: false })];
     const { damping } = this.plan;
     const damped = rates.map(([kind, rate]) => [kind, rate < 1 ? rate * damping : 1] as const);
@@ -89,6 +94,10 @@ export class Stage {
     const life = this.#lives.get(node.engine) ?? new ServerLife(this, node);
     this.#lives.set(node.engine, life);
     return life;
+  }
+
+  isListening(node: SimNode): boolean {
+    return node.process.up && this.lifeOf(node).isListening;
   }
 
   /** A number that nothing else in this run has. */

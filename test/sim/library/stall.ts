@@ -2,7 +2,6 @@
  * Progress after a stall: a steady load of reads over HTTP, each with a time limit, returns to its
  * rate. A call that gives up costs its connection, and a new one takes two more round trips.
  */
-import { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
 import { Connections } from "../../../src/client/transports/http/connections.ts";
 import type { RequestDispatcher } from "../../../src/client/transports/http/http-transport.ts";
 import { replaced } from "../replaced.ts";
@@ -32,8 +31,8 @@ export async function playStall(stage: Stage): Promise<void> {
   const restores = [
     replaced(Connections.prototype, "webSocketTo", () => () => undefined),
     replaced(Connections.prototype, "to", () => async () => dispatcher),
-    replaced(lanePlaces, "all", () => places.all),
-    replaced(lanePlaces, "http", () => places.http),
+    replaced(stage.code.lanePlaces, "all", () => places.all),
+    replaced(stage.code.lanePlaces, "http", () => places.http),
   ];
   const share = await successShare(stage, link).finally(() => {
     for (const restore of restores) restore();

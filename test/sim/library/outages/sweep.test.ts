@@ -1,0 +1,78 @@
+import { describe, expect, test } from "vitest";
+import type { Patch } from "../../patched-source.ts";
+import { codeOf } from "../mutants.ts";
+import { productCode } from "../simulation.ts";
+import type { LibraryCode } from "../stage.ts";
+import { codeOfRelease, type Law, lastRelease, programs, sweep } from "./sweep.ts";
+
+const timeout = 600_000;
+
+test.for(Object.entries(programs))("an outage decides nothing: %s", { timeout }, async (entry) => {
+  const libraries = { code: await productCode(), before: await codeOfRelease(lastRelease) };
+  expect(await Array.fromAsync(sweep(entry[1], libraries))).toEqual([]);
+});
+
+async function isFound(code: LibraryCode, name: string, law: Law): Promise<boolean> {
+  const program = programs[name];
+  if (program === undefined) throw new Error(`no program is named "${name}"`);
+  for await (const finding of sweep(program, { code, before: await codeOfRelease(lastRelease) })) {
+    if (finding.law === law) return true;
+  }
+  return false;
+}
+
+describe("the sweep finds", { timeout }, () => {
+  test.for([
+    ["whole", "await using, with two keys"],
+    ["dead letters", "a worker that calls lockd"],
+    ["prompt", "six releases"],
+    ["quiet", "a rollback in finally"],
+  ] as const)("that 0.7.0 breaks the law: %s", async ([law, program]) => {
+    expect(await isFound(await codeOfRelease("0.7.0"), program, law)).toBe(true);
+  });
+
+  const failures = "client/retry/recent-failures";
+  const session = "client/leases/session";
+  const mutants: readonly (readonly [string, Law, string, Patch])[] = [
+    [
+      "a commit that waits for a takeover",
+      "whole",
+      "a block with a hurried read",
+      ["client/retry/failover", " || call.isImmediate", ""],
+    ],
+    [
+      "a commit behind a rollback that has waited",
+      "whole",
+      "a block with withLease",
+      [failures, "const unwindingMsMax = 100;", "const unwindingMsMax = 0;"],
+    ],
+    [
+      "a failure that is remembered for too long",
+      "as before",
+      "a release a moment after a rollback",
+      [failures, "const unwindingMsMax = 100;", "const unwindingMsMax = 1_000;"],
+    ],
+    [
+      "a rollback that gives up after one wait",
+      "as before",
+      "withLease, 3 s after a failure",
+      [failures, "2 * restartMsMax", "restartMsMax"],
+    ],
+    [
+      "a consumer's failure that counts",
+      "as before",
+      "a block beside workers",
+      ["client/transports/http/remote-call", " && !outgoing.isOfLoop", ""],
+    ],
+    [
+      "a repeated commit that does not wait",
+      "as before",
+      "a release with a retry of its own",
+      [session, ' || this.#commitFollowed === "no failure"', ""],
+    ],
+  ];
+
+  test.for(mutants)("%s", async ([, law, program, patch]) => {
+    expect(await isFound(await codeOf([patch]), program, law)).toBe(true);
+  });
+});
