@@ -32,7 +32,7 @@ const all = {
   transfer: () => runTransferChaos({ cycles, log }),
   queue: () => runQueueChaos({ cycles, log }),
   deployment: () => runDeploymentChaos(Math.ceil(cycles / 5)),
-  restart: () => runRestartChaos(Math.min(20, Math.ceil(cycles / 5))),
+  restart: () => runRestartChaos(Math.ceil(cycles / 10)),
   counter: () =>
     runCounterChaos({ processes: Number(values.processes), rounds: Number(values.rounds) }),
   log: () => runLogChaos({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), log }),

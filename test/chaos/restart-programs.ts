@@ -6,13 +6,21 @@ import type * as Exports from "../../src/index.ts";
 
 export type Library = typeof Exports;
 
-export interface ProgramContext {
+interface HolderContext {
   readonly library: Library;
   readonly lockd: Exports.Lockd;
   /** The keys are `NAME/a` and `NAME/b`, and a job waits in the queue `NAME`. */
   readonly name: string;
+}
+
+export interface ProgramContext extends HolderContext {
   /** The middle of the work, during which the server restarts; false if the work stops there. */
   pause(signal: AbortSignal, call: () => Promise<unknown>): Promise<boolean>;
+}
+
+export interface CleanUpContext extends HolderContext {
+  /** Makes the call at this holder's moment of the restart. @throws only what the call throws */
+  duringRestart(call: () => Promise<unknown>): Promise<unknown>;
 }
 
 type Lease = Pick<Exports.LeaseSession, "save" | "load" | "keepAlive" | "signal">;
@@ -85,4 +93,39 @@ export const programs: Record<string, (context: ProgramContext) => Promise<unkno
         { transaction: true, onError },
       ),
     ),
+};
+
+/**
+ * Programs whose clean-up follows a failed call: `loadOr` has no lease, so it fails at once in an
+ * outage. In 0.7.0 that clean-up waits for the server, and commits half or counts a failure.
+ */
+export const cleanUpPrograms: Record<string, (context: CleanUpContext) => Promise<unknown>> = {
+  /** A disposal commits however its block ends, so this block ignores its signal. */
+  async "reading-block"({ lockd, name, duringRestart }) {
+    await using lease = await lockd.acquire({ key: `${name}/a`, owner: "test", ttlMs: 600_000 });
+    await lease.save({ from: 90 });
+    await duringRestart(() => lockd.loadOr(`${name}/fees`, {}));
+    await lease.save({ from: 90, to: 110 });
+  },
+  /** Its job has one attempt. */
+  "reading-worker": ({ library, lockd, name, duringRestart }) =>
+    workOnce((begin, onError) =>
+      library.defineQueue(lockd, name).work(
+        async () => {
+          begin();
+          await duringRestart(() => lockd.loadOr(`${name}/fees`, {}));
+          await lockd.withLease({ key: `${name}/a` }, (lease) => lease.save({ from: 90, to: 110 }));
+        },
+        { onError },
+      ),
+    ),
+};
+
+/** A shell says that it holds, and waits for a line. `work` gives its command another stdin. */
+export const shellTransfer =
+  "lockd set /from=90 >&2; echo holding; read line <&3; lockd set /to=110 >&2";
+export const shellScripts = {
+  run: `lockd run $NAME/a -- sh -ec '${shellTransfer}'`,
+  script: `eval "$(lockd acquire $NAME/a)"; ${shellTransfer}; lockd release >&2`,
+  "command-worker": `lockd work $NAME --max 1 -- lockd run $NAME/a -- sh -ec '${shellTransfer}'`,
 };

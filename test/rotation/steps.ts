@@ -22,7 +22,7 @@ const chaosMinutes = {
   transfer: 3,
   queue: 2,
   deployment: 5,
-  restart: 2,
+  restart: 3,
   counter: 1,
   log: 6,
   islands: 3,
