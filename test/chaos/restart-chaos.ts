@@ -33,9 +33,8 @@ const restartsEachMax = 9;
 
 /** `keepalive --every` and `mcp` hold through all restarts. @returns what checks and ends them */
 async function holdThroughout(machine: Machine): Promise<() => Promise<void>> {
-  // The five retries of the default can run out in a slow restart, or in two that follow closely.
   const keeper = machine.shell(`eval "$(lockd acquire kept)"
-    lockd keepalive --every 1s --retries 30 >/dev/null & trap 'kill $!' EXIT
+    lockd keepalive --every 1s >/dev/null & trap 'kill $!' EXIT
     ${shellTransfer}; trap - EXIT; kill $!; lockd release >&2
     lockd get kept --public | tr -d ' \\n' | grep -q '"from":90,"to":110'`);
   await Promise.race([once(keeper.child.stdout, "data"), keeper.ended]);
