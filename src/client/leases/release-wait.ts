@@ -10,8 +10,14 @@ import { releaseLease } from "./release.ts";
  * - `rollback`, `unchanged`: it only gives the key back.
  * - `meant commit`: the work is known to be complete.
  * - `plain commit`: it may be the clean-up of a block that a failed call has ended half-way.
+ * - `repeated commit`: the program asks for a plain commit again, which has followed a failure.
  */
-export type ReleaseKind = "rollback" | "unchanged" | "meant commit" | "plain commit";
+export type ReleaseKind =
+  | "rollback"
+  | "unchanged"
+  | "meant commit"
+  | "plain commit"
+  | "repeated commit";
 
 /** True if the release of this session or of another one commits whatever is staged. */
 export function hasUnguardedChanges(inTransaction: readonly OpenSession[]): boolean {
@@ -26,6 +32,8 @@ export function failureBefore(
 ): PrecedingFailure | undefined {
   let usedAtMs = -Infinity;
   for (const { lease } of inTransaction) usedAtMs = Math.max(usedAtMs, lease.usedAtMs ?? 0);
+  // A save that has ended after the failure does not show that the work went on.
+  if (inTransaction.some(({ isCutShort }) => isCutShort)) usedAtMs = -Infinity;
   return failuresOf(lockd)?.preceding(usedAtMs);
 }
 
@@ -39,10 +47,20 @@ export function releaseAfter(
   const send = (how: TransportCall): Promise<void> =>
     releaseLease(lease, how, { rollback: kind === "rollback", triedBefore: lease.commitUnknown });
   if (failure === undefined || kind === "meant commit") return send(call);
-  if (kind !== "plain commit") return givingBack(failure, call, send);
-  if (!failure.isOutlasted()) return send({ ...call, isImmediate: true });
+  if (kind === "rollback" || kind === "unchanged") return givingBack(failure, call, send);
+  if (kind === "plain commit" && failure.isOutlasted()) {
+    failure.handOnUnsent();
+    throw notCommittedError(lease);
+  }
+  return send({ ...call, isImmediate: true }).catch((error: unknown) => {
+    const isUnsent = error instanceof LockdTransportError && !error.fatal && !error.outcomeUnknown;
+    throw isUnsent ? notCommittedError(lease, error) : error;
+  });
+}
+
+function notCommittedError({ info }: HeldLease, cause?: LockdTransportError): LockdTransportError {
   const message =
-    `the changes of "${lease.info.key}" were not committed: they may be incomplete, ` +
-    "because another call of this client has just failed for lack of a server";
-  throw new LockdTransportError("transport", message, { operation: "release" });
+    `${cause ? `${cause.message}; ` : ""}"${info.key}" is still held, and nothing is committed: ` +
+    "another call has just failed for lack of a server. If the work is complete, release it again";
+  return new LockdTransportError("transport", message, { ...cause, operation: "release", cause });
 }

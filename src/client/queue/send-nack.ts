@@ -1,5 +1,4 @@
 /** Sends a nack so that an outage costs the job no attempt. */
-import { LockdTransportError } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { NackRequest, NackResult } from "../../api/queues.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
@@ -9,40 +8,51 @@ import { isOutcomeUnknown } from "../leases/held-lease.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import { isLeaving, isUnreachable } from "../retry/failures.ts";
 import { givingBack, type PrecedingFailure } from "../retry/recent-failures.ts";
+import type { Failure } from "./permanent-error.ts";
 
 export type NackReason = Pick<NackRequest, "lastError" | "intent">;
+
+export type Blame = "surely" | "maybe" | undefined;
 
 interface Nack {
   readonly clock: ClientClock;
   readonly call: TransportCall;
   readonly reason: NackReason;
   readonly failure: PrecedingFailure | undefined;
-  /** True if the outage may have failed the job in a way that `failure` does not show. */
-  readonly mayFollowFailure?: boolean | undefined;
+  /** Whether an outage has failed the job, as far as `failure` does not show it. */
+  readonly blamesOutage?: Blame;
   readonly send: (reason: NackReason, call: TransportCall) => Promise<NackResult>;
 }
 
-/** True for the error of a payload that has broken off, which is no failure of any call. */
-export function isTruncated(error: unknown): boolean {
-  const isIt = (one: unknown) => one instanceof LockdTransportError && one.code === "truncated";
+/**
+ * A handler may throw the error of a call long after the server is back, or that of a payload which
+ * has broken off. `wasRefused`: a call of its client has failed in an outage since its delivery.
+ */
+export function blameOf({ error, isOfCommand }: Failure, wasRefused: boolean): Blame {
+  if (isOfCommand) return "maybe";
   // A handler may throw anything, even a proxy that throws.
-  return orUndefined(() => isIt(error) || isIt(Object(error).cause)) === true;
+  if (!orUndefined(() => foundNoServer(error) || foundNoServer(Object(error).cause))) return;
+  return wasRefused ? "surely" : "maybe";
+}
+
+function foundNoServer(error: unknown): boolean {
+  return isUnreachable(error) || isLeaving(error);
 }
 
 /** `isExcused`: a nack that would have counted a failure was sent as a deferral. */
 export async function sendNack(nack: Nack): Promise<NackResult & { readonly isExcused?: true }> {
-  const { reason, failure, send } = nack;
+  const { reason, failure, blamesOutage, send } = nack;
   const limit = new CallLimit(nack.clock, nack.call);
   const waiting = (why: NackReason) => givingBack(failure, limit.left, (call) => send(why, call));
   const counts = reason.intent === undefined || reason.intent === "failure";
-  if (!counts || (failure === undefined && !nack.mayFollowFailure)) return await waiting(reason);
+  if (!counts || (failure ?? blamesOutage) === undefined) return await waiting(reason);
   let isInDoubt = false;
   // A job whose call is always too slow must use up its attempts, so a server that is there counts.
-  if (!failure?.isOutage && !failure?.isOutlasted()) {
+  if (blamesOutage !== "surely" && !failure?.isOutage && !failure?.isOutlasted()) {
     try {
       return await send(reason, { ...limit.left, isImmediate: true });
     } catch (error) {
-      if (!isUnreachable(error) && !isLeaving(error)) throw error;
+      if (!foundNoServer(error)) throw error;
       isInDoubt = isOutcomeUnknown(error);
     }
   }

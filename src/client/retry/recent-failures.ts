@@ -23,17 +23,30 @@ export interface PrecedingFailure {
   leftMs(): number;
   /** Call it when such a call has ended, so that the next clean-up follows the failure too. */
   handOn(): void;
+  /** The same for a commit that was not sent. That takes no time, so it prolongs nothing. */
+  handOnUnsent(): void;
+}
+
+export interface FailedCall {
+  /** Since when its attempts have found no server. */
+  readonly sinceMs: number;
+  /** True if each was refused. A call that is only too slow for the owner also tries a standby. */
+  readonly isRefused?: boolean;
+  /** Only what the failure itself sets off follows it: the calls before the next timer. */
+  readonly isBrief?: boolean;
 }
 
 export class RecentFailures {
-  /** True if an endpoint has refused a connection or a call since a server last responded. */
-  isRefused = false;
+  /** When a call last failed because each of its attempts was refused. */
+  refusedAtMs = -Infinity;
   readonly #clock: ClientClock;
   /** Attempts that have found no server, and the first since a server last responded. */
   #misses = 0;
   #missedAtMs: number | undefined;
   /** Set from a failed call until a server responds. */
   #givingBackEndsMs: number | undefined;
+  #isOutage = false;
+  #forgetting: { cancel(): void } | undefined;
   #failedAtMs = -Infinity;
   /** The end of a clean-up that has outlasted the outage, until the program goes on. */
   #outlastedAtMs = -Infinity;
@@ -43,25 +56,27 @@ export class RecentFailures {
   }
 
   /** An attempt has found no server. Its call may still succeed. */
-  noteMiss(isRefused: boolean): void {
-    this.isRefused ||= isRefused;
+  noteMiss(): void {
     this.#misses += 1;
     this.#missedAtMs ??= this.#clock.monotonicMs();
   }
 
-  /**
-   * A call has failed its program, after missing the server since `sinceMs`. That does not count if
-   * a server has responded meanwhile.
-   */
-  noteFailure(sinceMs: number): void {
+  /** A call has failed its program. That does not count if a server has responded since a miss. */
+  noteFailure({ sinceMs, isRefused = false, isBrief = false }: FailedCall): void {
     if (this.#missedAtMs === undefined) return;
     this.#failedAtMs = this.#clock.monotonicMs();
+    this.#isOutage ||= isRefused;
+    if (isRefused) this.refusedAtMs = this.#failedAtMs;
+    if (!isBrief) this.#forgetting?.cancel();
+    else if (this.#givingBackEndsMs === undefined) {
+      this.#forgetting = this.#clock.schedule(0, () => (this.#givingBackEndsMs = undefined));
+    }
     this.#givingBackEndsMs ??= Math.max(sinceMs, this.#missedAtMs) + givingBackMsMax;
   }
 
   /** `startedMs` is when the program made the call, unless the library made it by itself. */
   noteResponse(startedMs = -Infinity): void {
-    this.isRefused = false;
+    this.#isOutage = false;
     this.#missedAtMs = undefined;
     this.#givingBackEndsMs = undefined;
     if (startedMs >= this.#outlastedAtMs) this.#outlastedAtMs = -Infinity;
@@ -76,13 +91,16 @@ export class RecentFailures {
     if (endsMs === undefined && !isUnwinding) return undefined;
     const misses = this.#misses;
     const isOutlasted = (): boolean =>
-      this.#givingBackEndsMs === undefined && (isUnwinding || this.#misses > misses);
+      this.#missedAtMs === undefined && (isUnwinding || this.#misses > misses);
     return {
-      isOutage: this.isRefused || isUnwinding,
+      isOutage: this.#isOutage || isUnwinding,
       isOutlasted,
       leftMs: () => (endsMs ?? Infinity) - clock.monotonicMs(),
       handOn: () => {
         if (isOutlasted()) this.#outlastedAtMs = clock.monotonicMs();
+      },
+      handOnUnsent: () => {
+        if (!isUnwinding) this.#outlastedAtMs = clock.monotonicMs();
       },
     };
   }

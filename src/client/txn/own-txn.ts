@@ -140,7 +140,7 @@ export async function decideWithRetries(decision: DecideOptions): Promise<TxnSta
     const pauseMs = updatePauseMs(failures);
     const isInTime = clock.monotonicMs() + pauseMs < endMs;
     if (isInTime && pauseMs < (failure?.leftMs() ?? Infinity)) return retryAfter(pauseMs);
-    decision.failures?.noteFailure(startedMs);
+    decision.failures?.noteFailure({ sinceMs: startedMs });
     const isCertain = decision.isOnlyRequest === true && failures === 1 && isUnsentTimeout(error);
     return giveUp(isCertain ? error : outcomeUnknownError(request, error));
   };

@@ -88,6 +88,21 @@ test("a job whose call is only too slow uses up its attempts", async () => {
   expect(await deadLetters()).toBe(1);
 });
 
+test("so it does if the slow call has also tried a server that is away", async () => {
+  const { proxy, direct, deadLetters } = await fixture();
+  const closed = await TcpProxy.before();
+  await closed.close();
+  const endpoints = [proxy.url, closed.url];
+  await using client = createClient({ endpoints, shuffle: false, wire: "never" });
+  await direct.enqueue("jobs", {}, { maxAttempts: 1 });
+  const message = await client.dequeue("jobs", take);
+  proxy.decide = () => "stall";
+  const error = await client.get("prices", { timeoutMs: 400 }).catch((thrown: unknown) => thrown);
+  proxy.decide = () => undefined;
+  await message?.nack({ error });
+  expect(await deadLetters()).toBe(1);
+});
+
 test("a failure counts again once a server has responded", async () => {
   const { client, direct, cut, heal, deadLetters } = await fixture();
   await direct.enqueue("jobs", {}, { maxAttempts: 1 });

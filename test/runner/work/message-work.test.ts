@@ -139,7 +139,7 @@ describe("a command that fails while the server is away", () => {
       await work.done;
       const deferral = { intent: "defer", delaySeconds: 4, lastError: undefined };
       expect(calls.slice(1)).toEqual([["nack", deferral]]);
-      expect(output.at(-1)).toContain("no failure is counted: the server was away");
+      expect(output.at(-1)).toContain("the server was away, so no failure is counted");
       expect(work.isRedeliveredLater).toBe(true);
     },
   );

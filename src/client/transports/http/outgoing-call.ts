@@ -18,6 +18,7 @@ import {
   packetLengthMax,
   windowDefault,
 } from "../../../api/websocket/protocol.ts";
+import { withoutRestartWait } from "../../calls/holder-calls.ts";
 import { cautiousSecondsMax } from "../../retry/long-polls.ts";
 import { isRepeatable } from "../../retry/may-resend.ts";
 import type { BodyWrapper, OutgoingBody } from "../outgoing-body.ts";
@@ -148,13 +149,17 @@ export class OutgoingCall {
     return this.#details.scope?.call.isImmediate === true;
   }
 
-  /** True for what consumers and watches send. It fails in every outage, and is repeated. */
-  get isOfLoop(): boolean {
+  /**
+   * Who makes the call. Those of a `loop` of the library fail in every outage, and are repeated. A
+   * program may wait for messages in a loop of its own too, or in the midst of other work.
+   */
+  get madeBy(): "loop" | "program" | "waiting program" {
     const { name } = this.#entry;
-    if (loopOperations.has(name)) return true;
-    if (!name.startsWith("queue.") || !this.asksToWait) return false;
-    // A transaction that already holds something does not take its next message in a loop.
-    return !this.#details.scope?.call.leaseLeftMs?.();
+    const { leaseLeftMs } = this.#details.scope?.call ?? {};
+    if (leaseLeftMs === withoutRestartWait.leaseLeftMs || loopOperations.has(name)) return "loop";
+    if (!name.startsWith("queue.") || !this.asksToWait) return "program";
+    if (this.#request.txnId) return leaseLeftMs?.() ? "program" : "loop";
+    return this.waitsFor === "messages" ? "waiting program" : "loop";
   }
 
   /** False for a subscription, which would end without its wait, and for the wait for a job. */

@@ -92,6 +92,20 @@ const workers: OrdinaryPrograms = {
         }),
       ),
   },
+  "a worker that tidies up slowly": {
+    parts: [],
+    run: (context) =>
+      work(context, async ({ progress }) => {
+        try {
+          await readPrices(context);
+        } catch (cause) {
+          await context.sleep(2_000);
+          progress("failed");
+          await context.sleep(500);
+          throw new Error("there are no prices", { cause });
+        }
+      }),
+  },
   "three workers": {
     parts: [],
     run(context) {

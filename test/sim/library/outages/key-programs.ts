@@ -178,6 +178,23 @@ const unguarded: OrdinaryPrograms = {
   "a block with a dequeue": blockAround(({ lockd }) =>
     lockd.dequeue("jobs", { owner: "w", waitMs: 0 }),
   ),
+  "a block with a dequeue that waits": blockAround(({ lockd }) =>
+    lockd.dequeue("jobs", { owner: "w", waitMs: 500 }),
+  ),
+  "a block with another key's save beside a read": blockAround(async (context) => {
+    await using b = await context.lockd.acquire("b", terms);
+    await Promise.all([readPrices(context), b.save({})]);
+  }),
+  "await using, with two keys and a save beside a read": {
+    parts: ["a", "b"],
+    async run(context) {
+      await using a = await context.lockd.acquire("a", terms);
+      await using b = await context.lockd.acquire("b", { ...terms, txnId: a.txnId });
+      await a.save({ half: true });
+      await Promise.all([readPrices(context), b.save(done)]);
+      await a.save(done);
+    },
+  },
   "a block with a save beside a read": blockAround((context, a) =>
     Promise.all([readPrices(context), a.save({ half: true })]),
   ),
@@ -254,6 +271,17 @@ const meant: OrdinaryPrograms = {
       await context.sleep(200);
     },
   },
+  "a release, and again, right after a rollback": {
+    parts: ["a"],
+    async run(context) {
+      const a = await context.lockd.acquire("a", terms);
+      const b = await context.lockd.acquire("b", terms);
+      await a.save(done);
+      await readPrices(context).catch(ignore);
+      await b.release({ rollback: true });
+      await a.release().catch(() => a.release());
+    },
+  },
   "a release with a retry of its own": {
     parts: ["a"],
     async run({ lockd }) {
@@ -280,6 +308,16 @@ const meant: OrdinaryPrograms = {
       await using _transactional = jobs.work(ignore, { onError: ignore, transaction: true });
       await sleep(600);
       await a.release();
+    },
+  },
+  "a block beside a loop of dequeues": {
+    parts: ["a"],
+    async run({ lockd, sleep }) {
+      await using a = await lockd.acquire("a", terms);
+      await a.save(done);
+      const take = () => lockd.dequeue("jobs", { owner: "w", waitMs: 200 }).catch(() => sleep(200));
+      void take().then(take).then(take);
+      await sleep(500);
     },
   },
   "a block beside a transaction": {

@@ -61,8 +61,8 @@ describe("the sweep finds", { timeout }, () => {
     [
       "a consumer's failure that counts",
       "as before",
-      "a block beside workers",
-      ["client/transports/http/remote-call", " && !outgoing.isOfLoop", ""],
+      "a block beside a loop of dequeues",
+      ["client/transports/http/remote-call", 'this.#madeBy === "waiting program"', "false"],
     ],
     [
       "a repeated commit that does not wait",
