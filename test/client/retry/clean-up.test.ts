@@ -44,7 +44,7 @@ async function fixture() {
     };
   };
   const deadLetters = async () => (await Array.fromAsync(direct.queues.deadLetters("jobs"))).length;
-  return { proxy, client, direct, cut, heal, stallBody, deadLetters };
+  return { server, proxy, client, direct, cut, heal, stallBody, deadLetters };
 }
 
 test("a commit does not wait after a state has broken off", async () => {
@@ -101,6 +101,35 @@ test("so it does if the slow call has also tried a server that is away", async (
   proxy.decide = () => undefined;
   await message?.nack({ error });
   expect(await deadLetters()).toBe(1);
+});
+
+test("a refusal before the last response does not excuse a call that is too slow", async () => {
+  const { server, proxy, client, direct, deadLetters } = await fixture();
+  await direct.enqueue("jobs", {}, { maxAttempts: 1 });
+  const message = await client.dequeue("jobs", take);
+  server.lockd.beginDrain(0);
+  await expect(client.tryAcquire("anna")).rejects.toMatchObject({ code: "shutdown_draining" });
+  await client.get("prices");
+  proxy.decide = () => "stall";
+  await expect(client.get("prices", { timeoutMs: 50 })).rejects.toMatchObject({ code: "timeout" });
+  proxy.decide = () => undefined;
+  await message?.nack();
+  expect(await deadLetters()).toBe(1);
+});
+
+test("a nack costs no attempt if the call ahead of it outlasts the outage", async () => {
+  const { proxy, client, direct, deadLetters } = await fixture();
+  await direct.enqueue("jobs", {}, { maxAttempts: 1 });
+  const message = await client.dequeue("jobs", take);
+  // Each request is sent before its connection breaks, so the client sees no refusal.
+  proxy.decide = () => "reset";
+  await expect(client.get("prices")).rejects.toMatchObject({ code: "transport" });
+  const { faults } = proxy;
+  const settling = Promise.all([message?.extend(), message?.nack()]);
+  await until(() => proxy.faults > faults + 1);
+  proxy.decide = () => undefined;
+  await settling;
+  expect(await deadLetters()).toBe(0);
 });
 
 test("a failure counts again once a server has responded", async () => {

@@ -212,6 +212,20 @@ const unguarded: OrdinaryPrograms = {
       await readPrices(context);
     }),
   ),
+  "a block with a transaction that waits for a job": blockAround(async ({ lockd, other }) => {
+    await other.enqueue("jobs", {});
+    await lockd.transaction(async (tx) => {
+      await tx.acquire("b");
+      await tx.dequeue("jobs", { owner: "w", waitMs: 1_000 });
+    });
+  }),
+  "a block with a commit of a transaction": {
+    ...blockAround(({ lockd }) =>
+      lockd.transaction(async (tx) => await (await tx.acquire("b")).save({})),
+    ),
+    // The commit is tried for 30 s, and the disposal after it must add no wait.
+    endsWithinMs: 32_000,
+  },
   "a block with a message": blockAround(async (context) => {
     await context.other.enqueue("jobs", {});
     await using message = await context.lockd.dequeue("jobs", { owner: "w", waitMs: 0 });
@@ -320,6 +334,30 @@ const meant: OrdinaryPrograms = {
       await sleep(500);
     },
   },
+  "a block beside a watch": {
+    parts: ["a"],
+    async run({ lockd, sleep, abortAfter }) {
+      await using a = await lockd.acquire("a", terms);
+      await a.save(done);
+      void Array.fromAsync(lockd.watch("jobs", { signal: abortAfter(500) })).catch(ignore);
+      await sleep(600);
+    },
+  },
+  "a block beside a transaction that is kept open": {
+    parts: ["a"],
+    async run({ lockd, sleep }) {
+      await using a = await lockd.acquire("a", terms);
+      await a.save(done);
+      const opened = Promise.withResolvers<void>();
+      const transaction = lockd.transaction(async (tx) => {
+        await tx.enqueue("audit", {});
+        opened.resolve();
+        await sleep(60_000);
+      });
+      await Promise.race([opened.promise, transaction.catch(ignore)]);
+      await sleep(15_500);
+    },
+  },
   "a block beside a transaction": {
     parts: ["a"],
     async run({ lockd, sleep }) {
@@ -340,6 +378,16 @@ const meant: OrdinaryPrograms = {
         .catch(ignore);
       await context.sleep(5);
       await a.save(done);
+    },
+  },
+  "a block that ends right after a request that fails": {
+    parts: ["a"],
+    async run(context) {
+      await using a = await context.lockd.acquire("a", terms);
+      const b = await context.lockd.acquire("b", terms);
+      const request = readPrices(context).finally(() => b.release({ rollback: true }));
+      // The save begins before that rollback ends. Its success shows that the block is whole.
+      await Promise.all([request.catch(ignore), context.sleep(5).then(() => a.save(done))]);
     },
   },
 };
