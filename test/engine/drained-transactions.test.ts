@@ -33,6 +33,19 @@ test("a holder of a message gets a free key, until its delivery has ended", asyn
   await expect(engine.acquire({ ...terms, key: "a", txnId })).rejects.toMatchObject(draining);
 });
 
+test("a holder of a key gets a ready message, but neither waits nor subscribes", async () => {
+  const { engine } = testEngine();
+  await engine.queues.enqueue({ queue: "jobs" }, Buffer.from("{}"));
+  await engine.acquire({ ...terms, key: "a", txnId });
+  engine.beginDrain(8_000);
+  const request = { queue: "jobs", owner: "w", txnId };
+  const stranger = engine.queues.dequeue({ ...request, txnId: otherTxnId });
+  await expect(stranger).rejects.toMatchObject(draining);
+  await expect(engine.queues.subscribe(request)).rejects.toMatchObject(draining);
+  expect(await engine.queues.dequeue(request)).toMatchObject([{ txnId }]);
+  await expect(engine.queues.dequeue(request)).rejects.toMatchObject(draining);
+});
+
 test("a transaction whose lease has ended gets none", async () => {
   const { engine, clock } = testEngine();
   await engine.acquire({ ...terms, key: "a", txnId });

@@ -195,6 +195,16 @@ describe.each(stores)("a waiter that leaves during a hand-over on %s", (_name, e
     expect(storedOwner(store)).toBeUndefined();
     expect(engine.liveLeases()).toBe(0);
   });
+
+  test("is served during a drain if its lease could not be withdrawn", async () => {
+    const { engine, first, second, written } = await handingOver({ idempotencyKey });
+    engine.beginDrain(10_000);
+    await written();
+    expect([first.result?.fencingToken, second.error]).toMatchObject([
+      2,
+      { code: "shutdown_draining" },
+    ]);
+  });
 });
 
 describe.each(stores)("a hand-over that meets a fault of %s", (_name, exclusive) => {

@@ -19,8 +19,8 @@ export interface ConsumerDependencies extends DeliveryDependencies {
   readonly drained: AbortSignal;
   /** Awaited before a certificate joins a transaction, whose leases may predate this process. */
   readonly loadLeases: () => Promise<void> | undefined;
-  /** @throws shutdown_draining */
-  readonly refuseWhenDraining: () => void;
+  /** @throws shutdown_draining, unless the drain is waiting for this transaction */
+  readonly refuseWhenDraining: (txnId?: string) => void;
 }
 
 /** Undeliverable candidates one call may try before it pauses to let other calls run. */
@@ -69,7 +69,7 @@ export async function withConsumer<Result>(
   const checked = checkDequeue(request, deps.defaultNamespace, caller);
   if (checked.txnId !== undefined && caller !== undefined) await deps.loadLeases();
   await deps.transactions().recovery.beforeDequeue();
-  deps.refuseWhenDraining();
+  deps.refuseWhenDraining(checked.txnId);
   return deps.directory.with(checked.target, (queue) => {
     queue.workers.saw(checked.owner);
     return use({ deps, queue, request: checked, caller, payloadBytesMax });

@@ -22,6 +22,8 @@ export function subscribe(
   call: LockdCall,
 ): Promise<DeliveryStream> {
   return withConsumer(deps, request, call, async (consumer) => {
+    // A subscription would outlast the drain, also in a transaction for which that waits.
+    deps.refuseWhenDraining();
     const leavePool = deps.directory.streams.take(call);
     try {
       const first = await takeFirst(consumer, call.waitSignal ?? call.signal);
