@@ -19,6 +19,7 @@ import {
 import { blockSeconds, checkOwner, protocolSeconds } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
 import type { ClientBase, ClientShared } from "../calls/client-base.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { isUnsent, sendingFor } from "../calls/outcome.ts";
 import { mintRepeatKey } from "../retry/repeats.ts";
 import { HeldLease, type LeaseHost } from "./held-lease.ts";
@@ -109,7 +110,7 @@ export async function acquireOnce(
   /** The grant may be on its way. If this call fails too, the lease expires. */
   const abandon = async (): Promise<void> => {
     isAbandoned = true;
-    const limited = withoutRetries({ timeoutMs: abandonMsMax });
+    const limited = withoutRetries({ ...withoutRestartWait, timeoutMs: abandonMsMax });
     await lockd.abandon({ namespace, key, owner, idempotencyKey }, limited).catch(() => {});
   };
   // A client of 0.3.0, which `tx.on` may be given, keeps no such set.

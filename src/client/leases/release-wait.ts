@@ -49,7 +49,7 @@ export function releaseAfter(
   if (failure === undefined || kind === "meant commit") return send(call);
   if (kind === "rollback" || kind === "unchanged") return givingBack(failure, call, send);
   if (kind === "plain commit" && failure.isOutlasted()) {
-    failure.handOnUnsent();
+    failure.handOn();
     throw notCommittedError(lease);
   }
   return send({ ...call, isImmediate: true }).catch((error: unknown) => {

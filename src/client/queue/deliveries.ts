@@ -8,6 +8,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { writing } from "../../platform/files/replace-file.ts";
 import { abortLater } from "../../platform/pause.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { isLate } from "../leases/late-grants.ts";
 import { heldSince } from "../leases/lease-keeper.ts";
 import { addressOf, visibilityOf, withCurrentEtag } from "./message-fields.ts";
@@ -80,7 +81,7 @@ export async function giveBack(
   const { correlationId } = delivery;
   const signal = AbortSignal.timeout(giveBackMsMax);
   try {
-    const call = { signal, correlationId: correlationId || undefined };
+    const call = { ...withoutRestartWait, signal, correlationId: correlationId || undefined };
     await withCurrentEtag({ ...addressOf(delivery), intent }, (one) => queues.nack(one, call));
   } catch (error) {
     warn(`message ${delivery.messageId} comes back when its lease ends: ${reasonOf(error)}`);

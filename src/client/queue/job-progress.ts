@@ -4,6 +4,7 @@ import type { JsonText } from "../../api/json-text.ts";
 import type { Delivery, MessageAddress } from "../../api/queues.ts";
 import { transportOptions } from "../calls/call-options.ts";
 import { type ClientLogger, isFirstWarning, warnProgram } from "../calls/client-options.ts";
+import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { extendMsMax, isStaleEtag, meansMessageLost } from "./message-fields.ts";
 import type { MessageHost } from "./message-parts.ts";
 
@@ -80,7 +81,11 @@ export class ProgressReporter {
       // the report's place, which would make the extender's etag stale.
       const request = { ...job.address(), metaEtag: "none", progress };
       const options = { timeoutMs: extendMsMax, correlationId: job.correlationId };
-      const call = { ...transportOptions(host, options), preferEndpoint: job.endpoint };
+      const call = {
+        ...transportOptions(host, options),
+        ...withoutRestartWait,
+        preferEndpoint: job.endpoint,
+      };
       const { droppedProgress } = await host.lockd.queues.extend(request, call);
       if (droppedProgress !== undefined) warnOfDroppedProgress(host, job, droppedProgress);
     } catch (error) {

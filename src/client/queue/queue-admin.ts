@@ -184,9 +184,14 @@ function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
       const closing = new AbortController();
       const call = { ...given, signal: anySignal(given.signal, closing.signal) };
       const forget = client.atClose(async () => closing.abort(closedError()));
-      const job = await waitForJob(lockd.queues, client.options.clock, request, call).finally(
-        forget,
-      );
+      const { clock } = client.options;
+      const job = await waitForJob(lockd.queues, clock, request, call)
+        .catch((error: unknown) => {
+          // Its polls are repeated, so none of them has counted as a failure.
+          failuresOf(lockd)?.noteFailure({ sinceMs: clock.monotonicMs() });
+          throw error;
+        })
+        .finally(forget);
       const warning = droppedResultText(request, job);
       if (warning !== undefined) resultWarning(client.options.logger)(warning);
       return plainJson(job.result) as Result;

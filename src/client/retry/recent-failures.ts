@@ -21,10 +21,8 @@ export interface PrecedingFailure {
   isOutlasted(): boolean;
   /** How long a call that only gives something back may still wait. */
   leftMs(): number;
-  /** Call it when such a call has ended, so that the next clean-up follows the failure too. */
+  /** Call it when a clean-up has ended, so that the next one follows the failure too. */
   handOn(): void;
-  /** The same for a commit that was not sent. That takes no time, so it prolongs nothing. */
-  handOnUnsent(): void;
 }
 
 export interface FailedCall {
@@ -86,8 +84,8 @@ export class RecentFailures {
   preceding(usedAtMs: number): PrecedingFailure | undefined {
     const clock = this.#clock;
     const endsMs = this.#givingBackEndsMs;
-    const isUnwinding =
-      usedAtMs <= this.#failedAtMs && clock.monotonicMs() < this.#outlastedAtMs + unwindingMsMax;
+    const unwoundMs = clock.monotonicMs() - this.#outlastedAtMs;
+    const isUnwinding = usedAtMs <= this.#failedAtMs && unwoundMs < unwindingMsMax;
     if (endsMs === undefined && !isUnwinding) return undefined;
     const misses = this.#misses;
     const isOutlasted = (): boolean =>
@@ -97,10 +95,9 @@ export class RecentFailures {
       isOutlasted,
       leftMs: () => (endsMs ?? Infinity) - clock.monotonicMs(),
       handOn: () => {
-        if (isOutlasted()) this.#outlastedAtMs = clock.monotonicMs();
-      },
-      handOnUnsent: () => {
-        if (!isUnwinding) this.#outlastedAtMs = clock.monotonicMs();
+        // The time between clean-ups adds up, or a steady series of them would never get past it.
+        if (isOutlasted())
+          this.#outlastedAtMs = clock.monotonicMs() - (isUnwinding ? unwoundMs : 0);
       },
     };
   }

@@ -132,6 +132,42 @@ test("a nack costs no attempt if the call ahead of it outlasts the outage", asyn
   expect(await deadLetters()).toBe(0);
 });
 
+test("after an outage, the next delivery's nack by ids counts", async () => {
+  const { proxy, client, direct, cut, heal, deadLetters } = await fixture();
+  await direct.enqueue("jobs", {}, { maxAttempts: 1 });
+  const nackNext = async (before = async () => {}): Promise<void> => {
+    const message = await client.dequeue("jobs", { owner: "w" });
+    await before();
+    if (message !== null) await client.queues.nack(message);
+  };
+  await nackNext(async () => {
+    cut();
+    await expect(client.get("prices")).rejects.toMatchObject({ code: "transport" });
+    const { faults } = proxy;
+    proxy.decide = () => (proxy.faults < faults + 2 ? "reset" : undefined);
+    heal();
+  });
+  expect(await deadLetters()).toBe(0);
+  await nackNext();
+  expect(await deadLetters()).toBe(1);
+});
+
+test("a commit does not wait after a wait for a job has ended in an outage", async () => {
+  const { proxy, client, direct } = await fixture();
+  await direct.queues.setKeep("jobs", 60_000);
+  const { messageId } = await direct.enqueue("jobs", {});
+  const lease = await client.acquire("anna");
+  await lease.save(90);
+  proxy.decide = (_direction, chunk) => (chunk.includes('"wait_seconds":2') ? "reset" : undefined);
+  const limit = new AbortController();
+  const waiting = client.queues.wait("jobs", messageId, limit.signal);
+  await until(() => proxy.faults > 1);
+  proxy.decide = () => "reset";
+  limit.abort(new Error("too late"));
+  await expect(waiting).rejects.toThrow("too late");
+  await expect(lease.release()).rejects.toMatchObject({ code: "transport" });
+});
+
 test("a failure counts again once a server has responded", async () => {
   const { client, direct, cut, heal, deadLetters } = await fixture();
   await direct.enqueue("jobs", {}, { maxAttempts: 1 });

@@ -19,6 +19,7 @@ import type {
 } from "../../../api/queues.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { anySignal } from "../../calls/call-options.ts";
+import { withoutRestartWait } from "../../calls/holder-calls.ts";
 import { isRepeatable, mayResend } from "../../retry/may-resend.ts";
 import {
   mintRepeatKey,
@@ -301,7 +302,11 @@ class StreamedCalls {
       const stateLease = { stateLeaseId: state?.leaseId, stateFencingToken: state?.fencingToken };
       await this.#plain.nack(
         { ...delivery, ...stateLease, intent },
-        { timeoutMs: giveBackMsMax, correlationId: correlationId || undefined },
+        {
+          ...withoutRestartWait,
+          timeoutMs: giveBackMsMax,
+          correlationId: correlationId || undefined,
+        },
       );
     });
     await Promise.allSettled(deferring);

@@ -106,6 +106,19 @@ const workers: OrdinaryPrograms = {
         }
       }),
   },
+  "a block beside a job that reports progress": {
+    parts: ["a"],
+    async run(context) {
+      await using a = await context.lockd.acquire("a", terms);
+      await a.save(done);
+      const handler: Handler = async ({ progress }) => {
+        progress("begun");
+        await context.sleep(1_000);
+      };
+      work(context, handler).catch(ignore);
+      await context.sleep(300);
+    },
+  },
   "three workers": {
     parts: [],
     run(context) {

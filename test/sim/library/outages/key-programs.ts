@@ -148,6 +148,20 @@ const unguarded: OrdinaryPrograms = {
       }
     },
   },
+  "a release by ids after withLease": {
+    parts: ["a"],
+    commitsAfterFailure: true,
+    async run(context) {
+      const a = await context.lockd.acquire("a", terms);
+      try {
+        await a.save({ half: true });
+        await context.lockd.withLease("b", terms, () => readPrices(context));
+        await a.save(done);
+      } finally {
+        await releaseLease(context.lockd, a);
+      }
+    },
+  },
   "close in finally": {
     parts: ["a"],
     async run(context) {
@@ -283,6 +297,21 @@ const meant: OrdinaryPrograms = {
       await readPrices(context).catch(ignore);
       await b.release({ rollback: true });
       await context.sleep(200);
+    },
+  },
+  "a release after a series of rollbacks": {
+    parts: ["a"],
+    async run(context) {
+      await using a = await context.lockd.acquire("a", terms);
+      const locks = await Promise.all([..."bcd"].map((key) => context.lockd.acquire(key, terms)));
+      await a.save(done);
+      await readPrices(context).catch(ignore);
+      // Only the first one waits, and the pauses after it add up.
+      const [first, ...others] = locks;
+      await first?.release({ rollback: true });
+      for (const lock of others)
+        await context.sleep(60).then(() => lock.release({ rollback: true }));
+      await context.sleep(60);
     },
   },
   "a release, and again, right after a rollback": {

@@ -53,6 +53,12 @@ describe("the sweep finds", { timeout }, () => {
       [failures, "const unwindingMsMax = 100;", "const unwindingMsMax = 1_000;"],
     ],
     [
+      "a failure that each rollback renews",
+      "as before",
+      "a release after a series of rollbacks",
+      [failures, "isUnwinding ? unwoundMs : 0", "0"],
+    ],
+    [
       "a rollback that gives up after one wait",
       "as before",
       "withLease, 3 s after a failure",
