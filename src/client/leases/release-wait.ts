@@ -59,8 +59,9 @@ export function releaseAfter(
 }
 
 function notCommittedError({ info }: HeldLease, cause?: LockdTransportError): LockdTransportError {
-  const message =
-    `${cause ? `${cause.message}; ` : ""}"${info.key}" is still held, and nothing is committed: ` +
-    "another call has just failed for lack of a server. If the work is complete, release it again";
+  const text =
+    `this release of "${info.key}" has committed nothing, because another call has just failed ` +
+    "for lack of a server. If the work is complete, release it again";
+  const message = cause === undefined ? text : `${cause.message}; ${text}`;
   return new LockdTransportError("transport", message, { ...cause, operation: "release", cause });
 }

@@ -59,6 +59,19 @@ test("a commit does not wait after a state has broken off", async () => {
   await expect(lease.release()).rejects.toMatchObject({ code: "transport" });
 });
 
+test("the error of such a commit names the key, the cause and the next step", async () => {
+  const { proxy, client } = await fixture();
+  const lease = await client.acquire("anna");
+  await lease.save(90);
+  await proxy.close();
+  await until(() => expect(client.get("prices")).rejects.toThrow("ECONNREFUSED"));
+  await expect(lease.release()).rejects.toMatchObject({
+    code: "transport",
+    outcomeUnknown: false,
+    message: expect.stringMatching(/no connection.*"anna" has committed nothing.*release it again/),
+  });
+});
+
 test("a payload that breaks off costs its job no attempt", async () => {
   const { proxy, client, direct, cut, heal, stallBody, deadLetters } = await fixture();
   await direct.enqueue("jobs", large, { maxAttempts: 1 });
