@@ -227,8 +227,8 @@ export class EngineQueues implements api.ServedQueues {
     return this.#deps.directory.liveLeases(nowMs);
   }
 
-  hasDeliveryIn(txnId: string, nowMs: number): boolean {
-    return this.#deps.directory.hasDeliveryIn(txnId, nowMs);
+  deliveriesEndMs(txnId: string): number {
+    return this.#deps.directory.deliveriesEndMs(txnId);
   }
 
   /** Stops background work. */

@@ -148,8 +148,11 @@ export class MessageParticipants {
       if (decider !== undefined) return nothingToDo;
       throw mismatch(at, "its state is held under another transaction");
     }
-    if (state === "commit")
-      return { kind: "write", writes: records.stateErasure(view, at), result };
+    if (state === "commit") {
+      // A commit by id may name the state of a message that it does not ack.
+      const isNeeded = lease?.explicit !== true && records.readIn(view, at).current !== undefined;
+      return { kind: "write", writes: isNeeded ? [] : records.stateErasure(view, at), result };
+    }
     return keys.decide(view, name, (record, nowMs) => {
       if (record.lease === undefined && record.staged === undefined) return keepKey(result);
       const ended = rolledBack(record, nowMs);

@@ -66,11 +66,13 @@ export class QueueDirectory {
     return this.#held.size;
   }
 
-  /** True if one of them belongs to this transaction. Only a drain asks, so a search will do. */
-  hasDeliveryIn(txnId: string, nowMs: number): boolean {
-    return [...this.#held.values()].some(
-      (held) => held.txnId === txnId && held.expiresAtMs > nowMs,
-    );
+  /** When the last of them with this transaction id expires; 0 if there is none. */
+  deliveriesEndMs(txnId: string): number {
+    let endMs = 0;
+    for (const held of this.#held.values()) {
+      if (held.txnId === txnId) endMs = Math.max(endMs, held.expiresAtMs);
+    }
+    return endMs;
   }
 
   /** Runs `use` with the queue, which is not evicted meanwhile. */

@@ -5,6 +5,7 @@
 
 import { repeatMarginMs } from "../../api/message-batch.ts";
 import { messageKeyOf } from "../../api/names.ts";
+import type { LoadLeases } from "../keys/key-transactions.ts";
 import type { Decide, View } from "../records/decision.ts";
 import { floorToSecond } from "../time/seconds.ts";
 import {
@@ -25,8 +26,7 @@ import {
 } from "./write-messages.ts";
 
 export interface StageDependencies extends WriteDependencies {
-  /** Awaited before a certificate joins a transaction, whose leases may predate this process. */
-  readonly loadLeases: () => Promise<void> | undefined;
+  readonly loadLeases: LoadLeases;
 }
 
 /**
@@ -70,7 +70,7 @@ export async function stageMessages(
   messages: readonly Message[],
   options: Staging & Pick<WriteOptions, "ids" | "batch" | "check">,
 ): Promise<Written> {
-  const { txnId, shared, caller, ids, batch, check, startedMs } = options;
+  const { txnId, shared, caller, ids, batch, check, startedMs, stagedMessageIds } = options;
   const { transactions, records, clock } = deps;
   const holders = await records.change((view) => {
     return { kind: "keep", result: keyHolders(view, records, { ...options, target, messages }) };
@@ -89,7 +89,9 @@ export async function stageMessages(
   const addresses = added.map(
     ({ at }) => ({ namespace: at.namespace, key: messageKeyOf(at), staged: true }) as const,
   );
-  if (caller !== undefined) await deps.loadLeases();
+  await deps.loadLeases(txnId, caller);
+  // An implicit delivery keeps the transaction open. One search for each queue is enough.
+  const deliveryEndMs = stagedMessageIds.length > 0 ? 0 : deps.directory.deliveriesEndMs(txnId);
   const { joining } = transactions();
   const keyRef = batch && records.batchKey(target, batch.key);
   const staged: Decide<Written> = (view) => {
@@ -101,7 +103,7 @@ export async function stageMessages(
     }
     if (added.length === 0) return { kind: "keep", result: { entries } };
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
-    const expiresAtMs = floorToSecond(view.nowMs) + deps.defaultTtlMs;
+    const expiresAtMs = Math.max(floorToSecond(view.nowMs) + deps.defaultTtlMs, deliveryEndMs);
     const joined = { addresses, expiresAtMs, shared, caller, sends: true } as const;
     joining.admit(view, txnId, caller);
     const enlisted = joining.joinWrites(view, txnId, joined);

@@ -4,6 +4,7 @@ import type { EnginePorts, Publish } from "../../ports/engine-ports.ts";
 import type { Meter } from "../../ports/metrics.ts";
 import type { ScanScheduler } from "../../ports/scan-scheduler.ts";
 import type { KeyRepository } from "../keys/key-repository.ts";
+import type { LoadLeases } from "../keys/key-transactions.ts";
 import type { TtlLimits } from "../keys/leases/lease-rules.ts";
 import { Finisher } from "./apply/finisher.ts";
 import { type Notify, OutcomeApplier } from "./apply/outcome-applier.ts";
@@ -36,7 +37,7 @@ export interface TxnDependencies {
   readonly keys: KeyRepository;
   readonly queues: () => { readonly participants: MessageApplier };
   /** Loads the leases that were granted before startup into `LeasedTxns`. @throws store errors */
-  readonly loadLeases: () => Promise<void> | undefined;
+  readonly loadLeases: LoadLeases;
   readonly publish: Publish;
   readonly meter: Meter;
   readonly leased: LeasedTxns;

@@ -1,8 +1,14 @@
 /** Whether a transaction is local or distributed, and which keys are leased under it. */
 
 import { failure } from "../../api/errors.ts";
+import { isQueueStateKey } from "../../api/names.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
-import { type KeyRecord, type Lease, namespaceOfRecord } from "../keys/key-record.ts";
+import {
+  type KeyRecord,
+  keyOfRecordName,
+  type Lease,
+  namespaceOfRecord,
+} from "../keys/key-record.ts";
 import type { View } from "../records/decision.ts";
 import { ceilToSecond } from "../time/seconds.ts";
 import type { TxnServices } from "./dependencies.ts";
@@ -73,6 +79,11 @@ interface LeasedKey {
   isStaged: boolean;
 }
 
+/** The state of an implicit delivery only has the same id. It lasts until its message is acked. */
+function takesPart({ name, lease }: LeasedKey): boolean {
+  return lease.explicit || !isQueueStateKey(keyOfRecordName(name));
+}
+
 /**
  * Which keys are leased under which transaction, as far as this process granted or renewed their
  * leases. Best effort: bounded, and lost with the process until the next renewal.
@@ -86,7 +97,13 @@ export class LeasedTxns {
    * its id, that lease has to become explicit.
    */
   implicitKeyOf(txnId: string): string | undefined {
-    return this.#keys.get(txnId)?.find(({ lease }) => !lease.explicit)?.name;
+    return this.#keys.get(txnId)?.find((key) => !key.lease.explicit && takesPart(key))?.name;
+  }
+
+  /** True if a lease that takes part in the transaction has not expired. */
+  isHeld(txnId: string, nowMs: number): boolean {
+    const keys = this.#keys.get(txnId) ?? [];
+    return keys.some((key) => ceilToSecond(key.lease.expiresAtMs) > nowMs && takesPart(key));
   }
 
   /**
