@@ -5,11 +5,10 @@ import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { DecideRequest, TxnResult, TxnState } from "../../api/transactions.ts";
 import {
-  decideById,
-  retryTxnCall,
   type TxnWithParticipants,
   txnWithParticipants,
-} from "../../client/txn/by-id.ts";
+} from "../../client/calls/txn-participants.ts";
+import { decideById, retryTxnCall } from "../../client/txn/by-id.ts";
 import { SystemClock } from "../../platform/clock.ts";
 import { plainText } from "../../platform/text.ts";
 import { recordRollback, refuseToDecide } from "../../runner/txn/nested-commands.ts";

@@ -3,6 +3,7 @@ import { hostname } from "node:os";
 import { LockdError } from "../../api/errors.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
 import { BodyUsed } from "../calls/once-body.ts";
+import { sentMessagesOf } from "../calls/sent-messages.ts";
 import type { InternalClient } from "../client.ts";
 import { Consumer } from "../queue/consumer.ts";
 import { ProgressReporter } from "../queue/job-progress.ts";
@@ -224,7 +225,9 @@ export class ConsumerWorker {
   async #ack(message: Message): Promise<Message | undefined> {
     const { request, onCloseDelayMs } = this.#options;
     const { ending, stopped, drainOver } = this.#signals;
-    const isAlone = request.withState || message.result?.needsOwnAck;
+    // A batch cannot commit the messages that the handler has sent under the delivery's id.
+    const hasSent = sentMessagesOf(this.#client.options).has(message.txnId ?? "");
+    const isAlone = request.withState || message.result?.needsOwnAck || hasSent;
     if (!ending.aborted && !isAlone && this.#acks.isAvailable) {
       try {
         const sentAt = this.#client.options.clock.monotonicMs();

@@ -222,6 +222,11 @@ export interface LeaseSession extends StateAccess, AsyncDisposable {
   readonly namespace: string;
   readonly key: string;
   readonly leaseId: string;
+  /**
+   * What joins this id is committed with the key's changes, but not by a plain release of the
+   * unchanged key. "What joins an id" in `docs/reference/transactions.md` lists such limits;
+   * `transaction()` has none of them.
+   */
   readonly txnId: string;
   readonly owner: string;
   readonly expiresAt: Date;

@@ -60,12 +60,19 @@ async function releaseOnce(
   { limit, rollback, triedBefore }: ReleaseAttempt,
 ): Promise<void> {
   let isLost: boolean | undefined;
-  const isChecked = !rollback && lease.confirmedChanges > 0;
+  const decide = lease.commitsMessages || undefined;
+  const isChecked = !rollback && (lease.confirmedChanges > 0 || decide);
   const how = isChecked
-    ? { expectedChanges: lease.confirmedChanges, expectedVersion: lease.staged?.version }
+    ? { decide, expectedChanges: lease.confirmedChanges, expectedVersion: lease.staged?.version }
     : { rollback: rollback || undefined };
   try {
-    isLost = (await lease.sendRelease(how, limit.left)).lost;
+    const sent = lease.sendRelease(how, limit.left);
+    // Servers before 0.3.0 refuse `decide`.
+    const withoutDecide = (error: unknown) =>
+      error instanceof LockdApiError && error.code === "invalid_body"
+        ? lease.sendRelease({ ...how, decide: undefined }, limit.left)
+        : Promise.reject(error);
+    isLost = (await (decide ? sent.catch(withoutDecide) : sent)).lost;
   } catch (error) {
     const isInDoubt = triedBefore || mayHaveTakenEffect(error);
     if (error instanceof LockdApiError && error.code === "lease_required") {

@@ -3,6 +3,7 @@ import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { CallingClient } from "../calls/call-options.ts";
 import type { ResolvedSessionOptions } from "../calls/client-options.ts";
+import { sentMessagesOf } from "../calls/sent-messages.ts";
 
 /** Extends a message's lease in the background; stopped while other calls change the message. */
 export interface Extender {
@@ -28,4 +29,18 @@ export interface MessageInfo {
   readonly sentAt: number;
   /** Reads the state of the caller's transaction, if the message was dequeued in one. */
   readonly txnState?: ((call: TransportCall) => Promise<TxnState>) | undefined;
+}
+
+/** Accounts for the messages that the client has sent under the id of a settled delivery. */
+export function afterSettlement(
+  { options }: MessageHost,
+  { delivery: { txnId, messageId, queue }, txnState }: MessageInfo,
+  isAck: boolean,
+): Promise<void> | undefined {
+  const sent = sentMessagesOf(options);
+  const isImplicit = txnState === undefined;
+  if (isImplicit) sent.endHold(txnId);
+  if (!isImplicit || !isAck) sent.forget(txnId);
+  if (!sent.has(txnId)) return undefined;
+  return sent.warnIfLeft(txnId, `the ack of message ${messageId} of ${queue}`);
 }

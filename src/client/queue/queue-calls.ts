@@ -23,6 +23,7 @@ import { ClientBase } from "../calls/client-base.ts";
 import { isFirstWarning, warnProgram } from "../calls/client-options.ts";
 import type { Destination } from "../calls/lost-data.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
+import { sentMessagesOf } from "../calls/sent-messages.ts";
 import { isLate, surelyRuns } from "../leases/late-grants.ts";
 import { CallLimit } from "../retry/call-limit.ts";
 import {
@@ -72,8 +73,11 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
       client: this,
     });
     const { enqueues, batchedEnqueues, gatheredEnqueues, openEnqueues } = this.shared;
-    if (message.request.txnId !== undefined) {
-      return results.enqueueResult(await enqueues.alone(message));
+    const { txnId } = message.request;
+    if (txnId !== undefined) {
+      const staged = await enqueues.alone(message);
+      sentMessagesOf(this.options).add(this, txnId, [staged]);
+      return results.enqueueResult(staged);
     }
     // A batch can belong to one trace only.
     const isAlone = this.options.isTraced();
@@ -102,7 +106,9 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     const send = (noted: TransportCall) => batchedEnqueues.many(all, noted);
     openEnqueues.begin();
     try {
-      const sent = await (common.txnId === undefined ? unknownIfAborted(call, send) : send(call));
+      const { txnId } = common;
+      const sent = await (txnId === undefined ? unknownIfAborted(call, send) : send(call));
+      if (txnId !== undefined) sentMessagesOf(this.options).add(this, txnId, sent);
       return sent.map((result) => results.enqueueResult(result));
     } catch (error) {
       throw errorOfOpenEnqueue(error, call);

@@ -157,6 +157,11 @@ export interface QueueMessage
   readonly attributes: Record<string, unknown>;
   readonly contentType: string;
   readonly leaseExpiresAt: Date;
+  /**
+   * The ack commits the messages that were sent under this id, unless a key has joined it too.
+   * "What joins an id" in `docs/reference/transactions.md` lists such limits; `transaction()` has
+   * none of them.
+   */
   readonly txnId?: string;
   readonly correlationId?: string;
   readonly cursor?: string;

@@ -5,13 +5,7 @@
 
 import { ForbiddenError, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import type {
-  DecideRequest,
-  Transactions,
-  TxnParticipantStory,
-  TxnResult,
-  TxnState,
-} from "../../api/transactions.ts";
+import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api/transactions.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { unasked } from "../../ports/clock.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
@@ -64,31 +58,6 @@ export async function txnState(
     if (!(error instanceof ForbiddenError)) throw error;
     // A replay needs rights on the transaction's own namespaces only, and does only what is due.
     return (await transactions.replay({ txnId }, call)).state;
-  }
-}
-
-export interface TxnWithParticipants extends TxnResult {
-  readonly participants: readonly Pick<TxnParticipantStory, "namespace" | "key" | "now">[];
-}
-
-/** The state and participants of a transaction, without deciding it. @throws txn_not_found */
-export async function txnWithParticipants(
-  lockd: Lockd,
-  txnId: string,
-  call: LockdCall,
-): Promise<TxnWithParticipants> {
-  try {
-    return await lockd.transactions.explain({ txnId }, call);
-  } catch (error) {
-    if (!(error instanceof ForbiddenError)) throw error;
-    // `explain` takes the right to read everything. The slower overview lists our own transactions.
-    const { transactions, moreTransactions } = await lockd.observation.overview({ limit: 0 }, call);
-    const open = transactions.find((one) => one.txnId === txnId);
-    if (open === undefined && moreTransactions) throw error;
-    // A transaction that is not listed is finished or unknown, so a replay changes nothing.
-    const { state } = open ?? (await lockd.transactions.replay({ txnId }, call));
-    const participants = (open?.participants ?? []).map((one) => ({ ...one, now: "enlisted" }));
-    return { txnId, state, participants, decider: open?.decider };
   }
 }
 

@@ -1,6 +1,6 @@
 /** A transaction's keys and messages on one store. */
 
-import { LockdConfigError, ServerDrainingError } from "../../api/errors.ts";
+import { LockdApiError, LockdConfigError, ServerDrainingError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
 import {
@@ -28,6 +28,7 @@ import { checkNamespace, leaseOptions } from "../leases/with-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { dequeueOptions, queue, queueSignatures } from "../queue/queue-signatures.ts";
 import { failuresOf, givingBack } from "../retry/recent-failures.ts";
+import { txnState } from "./by-id.ts";
 import { expectedOf, type Island, type StoreParticipants } from "./own-txn.ts";
 import {
   type RunContext,
@@ -54,6 +55,8 @@ export interface TransactionContext extends RunContext {
   readonly budget: WaitBudget;
   /** Undefined if the transaction is local. */
   readonly distributed: DistributedRun | undefined;
+  /** Makes the transaction notice when the body reads this object's `txnId`. */
+  readonly watchTxnId: (object: { readonly txnId: string }) => void;
 }
 
 type KeyRequest = TransactionAcquire & { readonly namespace: string };
@@ -67,6 +70,8 @@ export class TransactionPart implements TransactionCalls {
   readonly messages: TransactionMessages;
   /** The client's island, in a distributed transaction. It is set before anything is sent. */
   member: Island | undefined;
+  /** True if the store has participants that have joined by the id, and not through this run. */
+  hasOthers = false;
   readonly #context: TransactionContext;
   readonly #taken = new Map<string, Promise<TransactionSession>>();
   /** By folded name, the names in `#taken` that differ only in case or by a namespace prefix. */
@@ -126,7 +131,21 @@ export class TransactionPart implements TransactionCalls {
 
   /** True if something may be staged or delivered, so that the transaction needs a decision. */
   get isDirty(): boolean {
-    return this.messages.any || this.leases.some(({ dirty }) => dirty);
+    return this.hasOthers || this.messages.any || this.leases.some(({ dirty }) => dirty);
+  }
+
+  /** Asks whether others have joined by the id, and sets `hasOthers`. */
+  async findOthers(limits: Pick<TransportCall, "leaseLeftMs" | "timeoutMs">): Promise<void> {
+    const { txnId, correlationId, distributed } = this.#context;
+    const call = transportOptions(this.client, { correlationId, ...limits });
+    try {
+      const state = await txnState(this.client.lockd.transactions, txnId, call, !distributed);
+      this.hasOthers = state === "pending";
+    } catch (error) {
+      // A client that may not ask could not decide either.
+      if (!(error instanceof LockdApiError && [403, 404].includes(error.status))) throw error;
+    }
+    if (this.hasOthers && distributed !== undefined) await this.#admit(call);
   }
 
   /** True if a key may be held that only a decision can release. */
@@ -283,6 +302,7 @@ export class TransactionPart implements TransactionCalls {
     );
     lease.workLeftMs = () => leftUntilAbort(this.#context.signal);
     const session = this.client.adopt(new TransactionSession(lease));
+    this.#context.watchTxnId(session);
     this.#granted.set(name, session);
     if (this.#context.isOver()) {
       await this.#release(name);

@@ -11,6 +11,7 @@ import type { Call } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
 import { dateOf, withoutEmpty } from "../calls/results.ts";
+import { sentMessagesOf } from "../calls/sent-messages.ts";
 import { callParameter, type Signatures } from "../calls/signatures.ts";
 import { failuresOf, givingBack } from "../retry/recent-failures.ts";
 import { decideById } from "./by-id.ts";
@@ -48,6 +49,7 @@ export function txnCalls(client: ClientBase): TxnApi {
     const result = await givingBack(failures?.preceding(-Infinity), call, (limited) =>
       unknownIfAborted(limited, (noted) => decideById(client.lockd, request, noted)),
     );
+    if (result.state !== "pending") sentMessagesOf(client.options).forget(r.txnId);
     const committed = result.state === "commit" && client.shared.sessionsByTxn.get(r.txnId);
     for (const { lease } of committed || []) lease.warnOfDroppedAttachments?.();
     return result;

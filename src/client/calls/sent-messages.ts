@@ -1,0 +1,101 @@
+/**
+ * The transaction ids under which a client has sent messages. Work that returns commits them, and a
+ * release or ack that leaves them to nobody warns.
+ */
+import { escapeControls } from "../../api/control-characters.ts";
+import { isQueueKey } from "../../api/names.ts";
+import { BusySet } from "../../platform/bytes/busy-map.ts";
+import { transportOptions } from "./call-options.ts";
+import type { ClientBase } from "./client-base.ts";
+import { warnProgram } from "./client-options.ts";
+import { withoutRestartWait } from "./holder-calls.ts";
+import { txnWithParticipants } from "./txn-participants.ts";
+
+/** Ids that are remembered. Nothing else removes one that another program decides. */
+const idsMax = 10_000;
+
+/** Milliseconds for each lookup that a warning needs. The release or ack has succeeded already. */
+const lookupTimeoutMs = 2_000;
+
+interface Sent {
+  readonly client: ClientBase;
+  readonly count: number;
+}
+
+export class SentMessages {
+  readonly #sent = new Map<string, Sent>();
+  /** The ids that an implicit delivery or a running `transaction` of this client will decide. */
+  readonly #held = new BusySet<string>();
+  #pruneAt = idsMax;
+  #hasWarned = false;
+
+  add(client: ClientBase, txnId: string, results: readonly { duplicate?: boolean }[]): void {
+    const added = results.filter(({ duplicate }) => !duplicate).length;
+    if (added === 0) return;
+    if (this.#sent.size >= this.#pruneAt) {
+      for (const id of this.#sent.keys()) {
+        if (!client.shared.sessionsByTxn.get(id) && !this.#held.has(id)) this.#sent.delete(id);
+      }
+      this.#pruneAt = this.#sent.size + idsMax;
+    }
+    this.#sent.set(txnId, { client, count: added + (this.#sent.get(txnId)?.count ?? 0) });
+  }
+
+  has(txnId: string): boolean {
+    return this.#sent.has(txnId);
+  }
+
+  /** Call when the transaction is decided, or its work has failed. */
+  forget(txnId: string): void {
+    this.#sent.delete(txnId);
+  }
+
+  beginHold(txnId: string): void {
+    // A program need not settle its deliveries.
+    if (this.#held.size >= idsMax) this.#held.clear();
+    this.#held.add(txnId);
+  }
+
+  endHold(txnId: string): void {
+    this.#held.delete(txnId);
+  }
+
+  /** Call after `action`, a release or ack that may not have committed. Never rejects. */
+  async warnIfLeft(txnId: string, action: string): Promise<void> {
+    const sent = this.#sent.get(txnId);
+    if (sent === undefined || this.#held.has(txnId)) return;
+    this.forget(txnId);
+    const fate = this.#hasWarned ? undefined : await fateOf(txnId, sent).catch(() => undefined);
+    if (fate === undefined || this.#hasWarned) return;
+    this.#hasWarned = true;
+    const text =
+      `${action} has not committed what this client sent under its txnId: ${fate}. ` +
+      "Use transaction() to send messages together with other work";
+    warnProgram(sent.client.options.logger, "client.queue.left_staged", escapeControls(text));
+  }
+}
+
+/** Undefined if the messages are committed, or a holder may still commit them. */
+async function fateOf(txnId: string, { client, count }: Sent): Promise<string | undefined> {
+  const { lockd } = client;
+  const call = transportOptions(client, { ...withoutRestartWait, timeoutMs: lookupTimeoutMs });
+  // Unlike the list of participants, this is cheap with any rights.
+  const { state } = await lockd.transactions.replay({ txnId }, call);
+  if (state === "commit") return undefined;
+  if (state === "rollback") return `transaction ${txnId} had been rolled back`;
+  const { participants } = await txnWithParticipants(lockd, txnId, call);
+  const areStaged = participants.every(({ key, now }) => now === "staged" && isQueueKey(key));
+  if (!areStaged && participants.length > count) return undefined;
+  return `the messages stay staged, and are rolled back unless you commit transaction ${txnId}`;
+}
+
+/** By the options of each client, which its leases and messages have too. */
+const byClient = new WeakMap<object, SentMessages>();
+
+export function sentMessagesOf(options: object): SentMessages {
+  const known = byClient.get(options);
+  if (known !== undefined) return known;
+  const sent = new SentMessages();
+  byClient.set(options, sent);
+  return sent;
+}
