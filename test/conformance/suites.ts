@@ -2,6 +2,7 @@
 import { attachmentCases, uploadCases } from "./attachment-cases.ts";
 import { eligibilityCases } from "./eligibility-cases.ts";
 import { indexCases } from "./index-cases.ts";
+import { joinCases } from "./join-cases.ts";
 import { exactKeyCases, keyTextCases } from "./key-text-cases.ts";
 import { acquireCases, holdingCases } from "./lease-cases.ts";
 import { modifyCases, observedModifyCases, replaceCases } from "./modify-cases.ts";
@@ -90,6 +91,7 @@ export const suites = {
     txnApplyCases,
     idempotencyCases,
     txnQueueCases,
+    joinCases,
     txnPreparedCases,
     stagedBatchCases,
     stagedMessageCases,

@@ -7,6 +7,7 @@ import { describeCleanUp } from "./clean-up-cases.ts";
 import { describeForUpdate } from "./for-update-cases.ts";
 import { openInline, openServer } from "./open-store.ts";
 import { describeRecovery } from "./recovery-cases.ts";
+import { describeSharedJoins } from "./shared-joins.ts";
 
 /** How the suites reach the store. A server is started for the index in any case. */
 type Access = "over HTTP" | "over WebSocket" | "inline";
@@ -23,6 +24,7 @@ export function describeSharedStore(name: string, root: SharedStore, ways: reado
   describe(name, () => {
     describeRecovery(storeBelow(root, "recovery"));
     describeForUpdate(storeBelow(root, "for-update"));
+    describeSharedJoins(root);
     // Not beside the suites below: its hundreds of steps would each wait behind their busy cases.
     describe("clean-up", () => describeCleanUp(storeBelow(root, "clean-up")));
     for (const suite of Object.keys(suites) as SuiteName[]) {
