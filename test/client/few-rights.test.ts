@@ -1,5 +1,5 @@
 /** The library with certificates for one namespace: no feature may need more behind the scenes. */
-import { afterAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { createClient, ForbiddenError } from "../../src/index.ts";
 import type { Perm } from "../../src/security/claims.ts";
 import { TestCa } from "../support/certificates.ts";
@@ -48,4 +48,38 @@ test("a writer updates a key; a transaction that it may not decide frees its key
   await expect(refused).rejects.toThrow(ForbiddenError);
   const next = await writer.acquire({ ...terms, key: "w", waitMs: 0 });
   expect(await next.load()).toBe(1);
+});
+
+test("a worker that may only write to the next queue commits its follow-up with the ack", async () => {
+  const admin = await holderOf({ ALL: "rw" });
+  const worker = await holderOf({ from: "r", to: "w" });
+  await admin.enqueue("jobs", "x", { namespace: "from" });
+  const job = await worker.dequeue("jobs", { owner: "w", namespace: "from" });
+  await worker.enqueue("jobs", "y", { namespace: "to", txnId: job?.txnId });
+  await job?.ack();
+  const count = async (namespace: string) =>
+    (await Array.fromAsync(admin.queues.peek("jobs", { namespace }))).length;
+  expect([await count("from"), await count("to")]).toEqual([0, 1]);
+});
+
+test("an ack does not commit a message that its certificate could not have sent", async () => {
+  const admin = await holderOf({ ALL: "rw" });
+  const worker = await holderOf({ narrow: "rw" });
+  await admin.enqueue("jobs", "x", { namespace: "narrow" });
+  const job = await worker.dequeue("jobs", { owner: "w", namespace: "narrow" });
+  await admin.enqueue("jobs", "y", { namespace: "wide", txnId: job?.txnId });
+  await expect(job?.ack()).rejects.toThrow(ForbiddenError);
+  await job?.nack();
+});
+
+test("a certificate for one namespace commits what has joined its transaction, and is warned", async () => {
+  const user = await holderOf({ default: "rw" });
+  await user.transaction(({ txnId }) => user.enqueue("joined", "x", { txnId }));
+  expect(await Array.fromAsync(user.queues.peek("joined"))).toHaveLength(1);
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const lease = await user.acquire("unchanged", terms);
+  await user.enqueue("joined", "y", { txnId: lease.txnId });
+  await lease.release();
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("stay staged"), "LockdWarning"]]);
 });

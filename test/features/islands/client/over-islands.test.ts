@@ -55,6 +55,13 @@ describe("atomicity", () => {
     expect(await there.client.dequeue("out", owner)).not.toBeNull();
   });
 
+  test("a function that only passes on its id commits what joins on another island", async () => {
+    const { fixture, here, there } = await founded();
+    const work = ({ txnId }: Transaction) => there.client.enqueue("out", "1", { txnId });
+    await fixture.run(here.client.transaction(work, { islands: true }));
+    expect(await there.client.dequeue("out", owner)).not.toBeNull();
+  });
+
   test("a key that was only read on another island is released", async () => {
     const { fixture, here, there } = await founded();
     const work = async (tx: Transaction) => {

@@ -207,3 +207,13 @@ test("wrong arguments are refused with the right call", async () => {
   await shop.close();
   await expect(shop.transaction(async () => {})).rejects.toThrow("was closed");
 });
+
+test("what others have joined by the id commits with the SQL", async () => {
+  const { shop, client, server } = await databaseFixture();
+  await shop.transaction(async (tx) => {
+    await client.enqueue("mails", "thank you", { txnId: tx.txnId });
+    await tx.sql((db) => db.insert("orders", "1"));
+  });
+  const mails = await Array.fromAsync(client.queues.peek("mails"));
+  expect([server.table("orders"), mails.length]).toEqual([["1"], 1]);
+});
