@@ -17,6 +17,7 @@ import { messageChange } from "../cli/shell/shell.ts";
 import { noteOutsideTxn } from "../cli/shell/shell-notes.ts";
 import { txnTarget } from "../cli/shell/shell-rules.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
+import { keepTxnOpen } from "../cli/txn/keep-open.ts";
 import { enclosingTxnId, recordIsland } from "../runner/txn/nested-commands.ts";
 
 export default class Enqueue extends BaseCommand {
@@ -69,17 +70,20 @@ export default class Enqueue extends BaseCommand {
     await recordIsland(txnId, joining, process.env);
     const messageOptions = { ...provided, txnId, txnLocal: joining.txnLocal };
     const change = messageChange(address.queue, connection.mode);
+    const keepOpen = () => keepTxnOpen(this.shell, connection, messageOptions);
     if (flags.jsonl !== undefined) {
       if ((typed ?? flags.data ?? flags.file) !== undefined) {
         throw new UsageError("--jsonl holds the payloads; give no other");
       }
       const { runBulk } = await import("../cli/queue/bulk-enqueue.ts");
       await this.shell.recordStaged(txnId, change);
-      return await runBulk(flags, { queues, address, defaults: messageOptions, call }, asJson);
+      const target = { queues, address, defaults: messageOptions, call };
+      return await runBulk(flags, target, asJson, keepOpen);
     }
     const payload = payloadInput(this.words, typed, flags);
     const send = () => queues.enqueue({ ...address, ...messageOptions }, payload, call);
     const result = await this.shell.staging(txnId, change, send, (sent) => !sent.duplicate);
+    if (!result.duplicate) await keepOpen();
     await writeResult(flags, enqueueJson(result), enqueueText(result));
   }
 }

@@ -22,6 +22,7 @@ import {
 } from "../shell/shell-rules.ts";
 import type { ShellTxn } from "../shell/shell-state.ts";
 import { type JoinResult, joinTxn } from "../txn/join-txn.ts";
+import { keepTxnOpen } from "../txn/keep-open.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { changesText, namesText } from "../txn/txn-output.ts";
 import { askStoreOf, briefCall, orUnknown } from "./earlier-store.ts";
@@ -172,7 +173,7 @@ export async function acceptGrant(
   requested: AcquireTxn,
 ): Promise<ShellTxn["origin"]> {
   const { shell, lockd, input, mode } = acquirer;
-  const { txnId, leaseId } = lease;
+  const { txnId, leaseId, expiresAtUnix } = lease;
   const before = shellTxn(shell);
   if (requested.txnId !== undefined && requested.txnId !== txnId) {
     await checkReplaced(acquirer, requested.txnId).catch(async (error: unknown) => {
@@ -189,8 +190,11 @@ export async function acceptGrant(
   if (isNew)
     await shell.record(txnId, { kind: "started", command: "acquire", script: callingScript() });
   const location = input.typed.has("txn-id") ? locationText(mode) : undefined;
-  await shell.record(txnId, { kind: "acquired", leaseId, by: isNew ? [] : ancestors(), location });
+  const hasMessages = !isNew && shell.history(txnId).staged.some((one) => !one.leaseId);
+  const by = isNew ? [] : ancestors();
+  await shell.record(txnId, { kind: "acquired", leaseId, by, location, expiresAtUnix });
   if (isNew) return "acquire";
+  if (hasMessages) await keepTxnOpen(shell, acquirer, requested, expiresAtUnix);
   if (txnId === before?.txnId) return before.origin;
   return shell.history(txnId).start?.command === "begin" ? "begin" : "other";
 }

@@ -49,12 +49,15 @@ export async function runBulk(
   target: BulkTarget,
   /** Print one JSON result per line on standard output. */
   asJson: boolean,
+  /** Called once the first message is stored, because the next line may be long in coming. */
+  afterFirst: () => Promise<void>,
 ): Promise<void> {
   const parallel = wholeInput(flags.parallel, "--parallel", 1) ?? 1;
   if (parallel > bulkParallelMax) {
     throw new UsageError(`--parallel may be ${bulkParallelMax} at most`);
   }
   let done = 0;
+  let first: Promise<void> | undefined;
   const noteProgress = (): void => note(`${done} enqueued`);
   const progress = process.stderr.isTTY ? setInterval(noteProgress, progressMs) : undefined;
   try {
@@ -66,6 +69,8 @@ export async function runBulk(
       continueOnError: flags["continue-on-error"] === true,
       done: async (result) => {
         done += 1;
+        if (!result.duplicate) first ??= afterFirst();
+        await first;
         if (asJson) await writeOut(`${JSON.stringify(enqueueJson(result))}\n`);
       },
       failed: (line, reason) => note(`line ${line}: ${reason.message}`),

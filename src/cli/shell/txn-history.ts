@@ -34,6 +34,8 @@ export type LeaseEvent =
       readonly by: Ancestors;
       /** Set with `--txn-id`, where no variable may say where the lease is. */
       readonly location?: string | undefined;
+      /** Absent in the events of 0.7.0 or before. */
+      readonly expiresAtUnix?: number | undefined;
     }
   | { readonly kind: "released"; readonly leaseId: string }
   /** A lease that no longer fits into the shell's variable. */
@@ -66,6 +68,8 @@ export interface TxnHistory {
   readonly acquiredBy: Map<string, Ancestors>;
   /** By lease id, the locations of the unreleased leases that have joined by `--txn-id`. */
   readonly heldAt: Map<string, string>;
+  /** By lease id, when each unreleased lease ends unless it is renewed, in Unix seconds. */
+  readonly grantedUntil: Map<string, number>;
   readonly released: Set<string>;
   /** What became of the changes under each lease. */
   readonly outcomes: Map<string, Outcome>;
@@ -92,6 +96,7 @@ export function historyOf(events: readonly TxnEvent[]): TxnHistory {
   const history: TxnHistory = {
     acquiredBy: new Map(),
     heldAt: new Map(),
+    grantedUntil: new Map(),
     released: new Set(),
     outcomes: new Map(),
     ownRollbacks: [],
@@ -131,6 +136,7 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
   else if (event.kind === "acquired") {
     history.acquiredBy.set(event.leaseId, event.by);
     if (event.location !== undefined) history.heldAt.set(event.leaseId, event.location);
+    history.grantedUntil.set(event.leaseId, event.expiresAtUnix ?? 0);
   } else if (event.kind === "overflow") {
     // A search of the whole file repeats some leases, and has their true order.
     history.overflow.delete(event.lease.leaseId);
@@ -149,6 +155,7 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
   } else if (event.kind === "released") {
     history.released.add(event.leaseId);
     history.heldAt.delete(event.leaseId);
+    history.grantedUntil.delete(event.leaseId);
     history.staged = history.staged.filter(({ leaseId }) => leaseId !== event.leaseId);
   } else if (event.kind === "decided") {
     const isCovered = ({ location }: StagedChange) => (event.location ?? location) === location;
