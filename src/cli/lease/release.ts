@@ -18,6 +18,7 @@ import type { destructiveFlags, ParsedFlags } from "../flags.ts";
 import { type FormatFlags, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import type { Shell } from "../shell/shell.ts";
+import { warnOfFreedKeys } from "../shell/shell-notes.ts";
 import { hasLease } from "../shell/shell-rules.ts";
 import { writeDryRun } from "../state/change-output.ts";
 import { type TxnLookup, wouldDecide } from "../txn/decide.ts";
@@ -169,6 +170,7 @@ export async function releaseByForce(
   await recordRelease(request, shell.env);
   const status = await lockd.status(request, withoutRetries(call)).catch(() => undefined);
   const result = await releaseLease(lockd, request, call, status);
+  warnOfFreedKeys(shell, "rollback", shell.history(txnId).staged, leaseId);
   if (hasLease(shell, leaseId)) await shell.record(txnId, { kind: "decided", outcome: "rollback" });
   await writeResult(flags, result, asLines(`released: ${result.released}`));
 }

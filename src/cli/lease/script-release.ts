@@ -9,7 +9,7 @@ import type { ConnectInput } from "../connection/mode.ts";
 import { note } from "../output/output.ts";
 import { ancestors, callingScript } from "../shell/ancestors.ts";
 import type { Shell } from "../shell/shell.ts";
-import { heldText, keyWords, noteStaged } from "../shell/shell-notes.ts";
+import { heldText, keyWords, noteStaged, warnOfFreedKeys } from "../shell/shell-notes.ts";
 import * as rules from "../shell/shell-rules.ts";
 import { type ShellLease, shellLeasesMax } from "../shell/shell-state.ts";
 import { confirmedChanges, type TxnHistory } from "../shell/txn-history.ts";
@@ -122,7 +122,8 @@ export async function releaseForScript(
   const hasDecided = isHeld ? rollback || isChanged : isChanged && rollback && !isLate;
   if (hasDecided || isLost) {
     const outcome = rollback || isLost ? "rollback" : "commit";
-    await shell.recordOutcome(txnId, outcome, location, { speaksForAll });
+    const decided = await shell.recordOutcome(txnId, outcome, location, { speaksForAll });
+    if (!isLost) warnOfFreedKeys(shell, outcome, decided, leaseId);
   }
   if (isHeld || known !== undefined) await shell.record(txnId, { kind: "released", leaseId });
   if (isLate) note(`the rollback comes too late: transaction ${txnId} was committed before`);

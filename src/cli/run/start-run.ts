@@ -1,11 +1,14 @@
 /** Connects the runner of `lockd run` to the command line's configuration and output. */
-import type { LockdCall } from "../../api/lockd.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { sameKey } from "../../api/names.ts";
+import { txnState } from "../../client/txn/by-id.ts";
 import type { RunKey } from "../../runner/run/acquire-keys.ts";
 import { type RunOptions, runCommandUnderLease } from "../../runner/run/run-under-lease.ts";
+import { briefCall, orUnknown } from "../lease/earlier-store.ts";
 import { shortLeaseText, warnOfPrefix, withWaitNotice } from "../lease/lease-notes.ts";
 import { note } from "../output/output.ts";
-import { afterCommit, changeCounter } from "../shell/shell.ts";
+import { afterCommit, changeCounter, Shell } from "../shell/shell.ts";
+import { changesText } from "../txn/txn-output.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { warnOfColon } from "./run-options.ts";
 import { type RunnerInput, withConnections } from "./runner-connections.ts";
@@ -25,6 +28,23 @@ function holdsSlotOf({ namespace, key, slots }: RunKey, env: NodeJS.ProcessEnv):
   if (slots === undefined || env.LOCKD_SLOT === undefined) return false;
   const held = { namespace: env.LOCKD_CLIENT_NAMESPACE, key: env.LOCKD_KEY };
   return sameKey({ namespace, key: `${key}/${env.LOCKD_SLOT}` }, held);
+}
+
+/** Even with `--quiet`, because nothing else tells of this loss. */
+async function warnOfStaged({ transactions }: Lockd, txnIds: readonly string[]): Promise<void> {
+  const shell = new Shell(process.env);
+  const left = txnIds.map(async (txnId) => {
+    const { staged } = shell.history(txnId);
+    // Another program may have committed them.
+    const state = staged.length > 0 && (await orUnknown(txnState(transactions, txnId, briefCall)));
+    return state === "commit" ? [] : staged;
+  });
+  const names = changesText((await Promise.all(left)).flat());
+  if (names === "") return;
+  note(
+    `lockd run: warning: the command has left ${names} staged, and not committed; after a ` +
+      "commit or rollback of its own, a command must commit its later changes itself",
+  );
 }
 
 /** @returns the exit code @throws when an acquire fails or the command cannot be started */
@@ -52,6 +72,7 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
           sayWaiting(text);
           if (holdsSlotOf(request, input.env)) sayWaiting(secondSlotText);
         }),
+      reportStaged: (txnIds) => warnOfStaged(connection.lockd, txnIds),
       reportShortLease: (keys, grantedSeconds) =>
         say(shortLeaseText(keys, grantedSeconds, ttlSeconds)),
     }),

@@ -1,4 +1,5 @@
 /** Tells a script what it still holds, and what it has not committed. */
+import type { Outcome } from "../../api/islands.ts";
 import { isQueueKey } from "../../api/names.ts";
 import { plainText, shellWord } from "../../platform/text.ts";
 import { runLeasesVariable } from "../../runner/process/process-tree.ts";
@@ -8,6 +9,7 @@ import { txnLocalOf } from "../txn/txn-locality.ts";
 import { changesText, namesText } from "../txn/txn-output.ts";
 import { openBegunTxn, type ShellView } from "./shell-rules.ts";
 import type { ShellLease } from "./shell-state.ts";
+import type { StagedChange } from "./txn-history.ts";
 
 /** The arguments that name a lease's key, in whichever namespace or island the shell is. */
 export function keyWords({ key, namespace, island }: ShellLease): string {
@@ -34,6 +36,25 @@ export function noteStaged(shell: ShellView, txnId: string, isCallers = false): 
   const way = staged.some(({ leaseId }) => leaseId) ? `release a changed key, or ${byId}` : byId;
   const next = isCallers ? "the script's caller decides that" : `to commit, ${way}`;
   note(`still staged, and not committed: ${changesText(staged)}; ${next}`);
+}
+
+/** A decision releases every changed key, also one that the command of a run takes for its lock. */
+export function warnOfFreedKeys(
+  { env }: ShellView,
+  outcome: Outcome,
+  decided: readonly StagedChange[],
+  namedLeaseId?: string,
+): void {
+  const ofRuns = env[runLeasesVariable]?.split(":").filter((id) => id !== namedLeaseId) ?? [];
+  const freed = decided.filter(
+    ({ leaseId, isUnconfirmed }) => leaseId && !isUnconfirmed && ofRuns.includes(leaseId),
+  );
+  if (freed.length === 0) return;
+  note(
+    `warning: this ${outcome} has also released ${changesText(freed)}, so the command of lockd ` +
+      "run now works without that lock; to keep it, start each step that commits separately " +
+      'with eval "$(lockd txn begin)"',
+  );
 }
 
 /** Keys join a begun transaction by themselves, so people expect that of messages too. */

@@ -4,11 +4,13 @@ import { normalizeKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { droppedAttachmentText } from "../../client/calls/dropped-attachments.ts";
 import { mayHaveTakenEffect, statedOutcome } from "../../client/calls/outcome.ts";
+import { expectLaterChanges, recordLaterChange } from "../../runner/txn/nested-commands.ts";
 import { locationText, type Mode } from "../connection/mode.ts";
 import { noteOnce } from "../output/output.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { ancestors } from "./ancestors.ts";
 import { appendEvent, findLeaseEvents, readEvents } from "./history-files.ts";
+import { warnOfFreedKeys } from "./shell-notes.ts";
 import { meantLease, type NamedLease, type ShellView, shellTxn } from "./shell-rules.ts";
 import { type ShellLease, type ShellState, stateIn } from "./shell-state.ts";
 import {
@@ -86,14 +88,16 @@ export class Shell implements ShellView {
     await this.record(txnId, { kind: "asked", outcome, isById });
   }
 
+  /** @returns the changes that the outcome has covered */
   async recordOutcome(
     txnId: string,
     outcome: Outcome,
     location: string,
     { speaksForAll = true } = {},
-  ): Promise<void> {
+  ): Promise<readonly StagedChange[]> {
+    const { staged } = this.history(txnId);
     const leases = this.state.leases.filter((lease) => lease.txnId === txnId);
-    const parts = [...leases, ...this.history(txnId).staged];
+    const parts = [...leases, ...staged];
     const isLocal = txnLocalOf(txnId, this.env) ?? leases.some((lease) => lease.isLocal);
     // A store that has no part of the transaction is probably its own, under another address.
     const isPart = isLocal && parts.some((one) => one.location === location);
@@ -106,6 +110,8 @@ export class Shell implements ShellView {
       location: isPart ? location : undefined,
       by,
     });
+    await expectLaterChanges(txnId, this.env);
+    return staged.filter((change) => !isPart || change.location === location);
   }
 
   /** Call after a commit, which has covered all stores unless a `location` is given. */
@@ -135,7 +141,10 @@ export class Shell implements ShellView {
   }
 
   async recordStaged(txnId: string | undefined, change: Omit<StagedChange, "by">): Promise<void> {
-    if (txnId) await this.record(txnId, { kind: "staged", ...change, by: ancestors() });
+    if (!txnId) return;
+    await this.record(txnId, { kind: "staged", ...change, by: ancestors() });
+    const { txn } = this.state;
+    if (txn?.txnId === txnId && txn.origin === "acquire") await recordLaterChange(txnId, this.env);
   }
 
   /** Runs an ack or nack, which decides the transaction of a message that was taken in one. */
@@ -147,7 +156,7 @@ export class Shell implements ShellView {
     if (txnId === undefined || txnId !== shellTxn(this)?.txnId) return await send();
     await this.recordAsked(txnId, outcome);
     const result = await this.deciding(txnId, locationText(mode), send);
-    await this.recordOutcome(txnId, outcome, locationText(mode));
+    warnOfFreedKeys(this, outcome, await this.recordOutcome(txnId, outcome, locationText(mode)));
     return result;
   }
 

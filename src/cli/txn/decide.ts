@@ -19,7 +19,7 @@ import { destructiveFlags } from "../flags.ts";
 import { type FormatFlags, formatOf, note, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { Shell } from "../shell/shell.ts";
-import { noteStaged } from "../shell/shell-notes.ts";
+import { noteStaged, warnOfFreedKeys } from "../shell/shell-notes.ts";
 import { joinTxn } from "./join-txn.ts";
 import type { TxnCluster, TxnTarget } from "./txn-cluster.ts";
 import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "./txn-input.ts";
@@ -113,11 +113,12 @@ export async function decide(
   const result = await shell.deciding(request.txnId, location, () =>
     withRetries(() => sendDecision(target, request, call), call.signal, target.input),
   );
-  if (result.state !== "pending") await shell.recordOutcome(request.txnId, result.state, location);
+  if (result.state === "pending") return await writeOutcome(flags, result);
+  const decided = await shell.recordOutcome(request.txnId, result.state, location);
   await writeOutcome(flags, result);
-  if (result.state === "pending") return;
   if (formatOf(flags) !== "json") await noteParticipants(target, result, call);
   if (result.state !== request.state) throw decidedOtherwiseError(result);
+  warnOfFreedKeys(shell, result.state, decided);
   // Each store decides its own part of a local transaction.
   noteStaged(shell, request.txnId);
 }

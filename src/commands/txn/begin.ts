@@ -9,6 +9,7 @@ import { callingScript } from "../../cli/shell/ancestors.ts";
 import { noteStaged } from "../../cli/shell/shell-notes.ts";
 import { openBegunTxn } from "../../cli/shell/shell-rules.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../../cli/txn/txn-locality.ts";
+import { expectLaterChanges } from "../../runner/txn/nested-commands.ts";
 
 export default class TxnBegin extends BaseCommand {
   static override summary = "Make a transaction id for several keys";
@@ -52,6 +53,7 @@ export default class TxnBegin extends BaseCommand {
     // A child script that begins its own transaction does not abandon its caller's.
     if (earlier && shell.history(earlier).start?.script === script) noteStaged(shell, earlier);
     await shell.record(txnId, { kind: "started", command: "begin", script });
+    await expectLaterChanges(process.env.LOCKD_CLIENT_TXN_ID, process.env);
     await writeResult(flags, json, asLines(lines) + address);
   }
 

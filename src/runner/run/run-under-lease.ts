@@ -74,6 +74,8 @@ export interface RunDependencies
     leases: readonly CommandLease[],
     clusterId: string | undefined,
   ) => NodeJS.ProcessEnv;
+  /** Warns if the command has left changes in these transactions, which are not the run's. */
+  readonly reportStaged: (txnIds: readonly string[]) => Promise<void>;
   /** Called when the server has granted a shorter TTL than the requested one. */
   readonly reportShortLease: (keys: string, grantedSeconds: number) => void;
 }
@@ -110,7 +112,9 @@ export async function runCommandUnderLease(
     const leases = await acquireKeys(run, startedAt, relay.waiting);
     const { ttlSeconds } = leases.timing;
     if (ttlSeconds < options.timing.ttlSeconds) deps.reportShortLease(leases.names, ttlSeconds);
-    return await runCommand(run, leases, path.join(directory, "linger"));
+    const exitCode = await runCommand(run, leases, path.join(directory, "linger"));
+    if (exitCode === exitCodes.ok) await deps.reportStaged(transaction.nested.later);
+    return exitCode;
   } finally {
     await lastRun?.close();
     relay.stop();

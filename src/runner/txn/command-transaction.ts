@@ -197,6 +197,9 @@ export class CommandTransaction extends DelegatedTransaction {
 /** Milliseconds between reads of the keys file. */
 const pollMs = 500;
 
+/** A loop starts a transaction in each round, and each costs a read of the history at the end. */
+const laterTxnsMax = 24;
+
 /** Timeout of the last renewal before a commit. */
 const lastRenewalMsMax = 5_000;
 
@@ -222,6 +225,8 @@ export class NestedKeys {
   rolledBack = false;
   /** The ids of the leases that nested commands have released, also those of the run itself. */
   readonly released = new Set<string>();
+  /** The last transactions in which nested commands have staged changes after this one. */
+  later: readonly string[] = [];
   readonly #deps: NestedKeysDependencies;
   /** By lease id. */
   readonly #held = new Map<string, { readonly key: NestedKey; readonly keeper: LeaseKeeper }>();
@@ -275,6 +280,7 @@ export class NestedKeys {
       this.#position = content.position;
       this.hasMessages ||= content.hasMessages;
       this.rolledBack ||= content.rolledBack;
+      this.later = [...new Set([...this.later, ...content.later])].slice(-laterTxnsMax);
       for (const island of content.islands) this.islands.set(island.backendHash, island);
       // Only an explicit entry releases a key; a missing or unreadable file does not.
       for (const leaseId of content.released) {

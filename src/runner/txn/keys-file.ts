@@ -42,6 +42,8 @@ interface KeysFileEntry extends OnIsland {
   /** The id of a lease that was released. */
   readonly released?: string | undefined;
   readonly rolled_back?: true;
+  /** The id of a transaction that an acquire has started after this one, and that has a change. */
+  readonly later?: string;
 }
 
 export interface KeysFileContent {
@@ -55,6 +57,8 @@ export interface KeysFileContent {
   readonly hasMessages: boolean;
   /** A command rolled the transaction back on purpose. */
   readonly rolledBack: boolean;
+  /** The ids of later transactions with changes, with repetitions. */
+  readonly later: readonly string[];
 }
 
 export function keysFileName(txnId: string): string {
@@ -118,5 +122,6 @@ function contentOf(entries: readonly KeysFileEntry[], txnId: string): KeysFileCo
     keys.set(leaseId, island === undefined ? lease : { ...lease, island });
     released.delete(leaseId);
   }
-  return { keys: [...keys.values()], released, islands, hasMessages, rolledBack };
+  const later = entries.flatMap((entry) => entry.later ?? []);
+  return { keys: [...keys.values()], released, islands, hasMessages, rolledBack, later };
 }

@@ -4,7 +4,7 @@
  * LOCKD_CLIENT_TXN_ID are also set where nobody would commit what is sent under them.
  */
 
-import { appendFile } from "node:fs/promises";
+import { appendFile, constants } from "node:fs/promises";
 import path from "node:path";
 import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
 import type {
@@ -133,6 +133,18 @@ export async function recordRelease({ txnId, leaseId }: LeaseAddress, env: Env):
 /** Records that the command rolled back on purpose, so that this is not reported as a failure. */
 export async function recordRollback(txnId: string | undefined, env: Env): Promise<void> {
   await append(txnId, entryLine({ rolled_back: true }), env).catch(() => {});
+}
+
+/** Call when a command ends or leaves the transaction, so that `recordLaterChange` finds a file. */
+export async function expectLaterChanges(txnId: string | undefined, env: Env): Promise<void> {
+  await append(txnId, "", env).catch(() => {});
+}
+
+/** Lets the run name a change that it will not commit. Creates no file: a daemon outlives a run. */
+export async function recordLaterChange(txnId: string, env: Env): Promise<void> {
+  const file = env[runKeysVariable];
+  const flag = constants.O_WRONLY | constants.O_APPEND;
+  if (file) await appendFile(file, entryLine({ later: txnId }), { flag }).catch(() => {});
 }
 
 async function append(txnId: string | undefined, line: string, env: Env): Promise<void> {

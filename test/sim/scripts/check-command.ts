@@ -1,11 +1,21 @@
 /** Checks one command against the model, and updates the model with what it has done. */
 import { checkAcquire } from "./check-acquire.ts";
-import { checkRelease, checkUse } from "./check-lease.ts";
-import { type Change, type Event, isApplied, type Model, type Scope } from "./model.ts";
+import { checkRelease, checkUse, leaseOf } from "./check-lease.ts";
+import type { Output } from "./machine.ts";
+import {
+  type Change,
+  type Event,
+  isApplied,
+  isHeld,
+  type Lease,
+  type Model,
+  type Scope,
+} from "./model.ts";
 import { defaultTtlSeconds, outerKeyName } from "./script.ts";
 
 export function checkCommand(model: Model, scope: Scope, event: Event): void {
   const { step } = event;
+  const named = step.kind === "release" ? leaseOf(scope, { ...event, step }) : undefined;
   switch (step.kind) {
     case "acquire":
       checkAcquire(model, scope, { ...event, step });
@@ -36,6 +46,25 @@ export function checkCommand(model: Model, scope: Scope, event: Event): void {
   checkUncommitted(model, event);
   checkVariables(model, scope, event);
   checkNotes(model, event);
+  checkLockOfRun(model, event, named);
+}
+
+function checkLockOfRun(model: Model, event: Event, named: Lease | undefined): void {
+  const { exitCode, stderr, before, after, env } = event;
+  const lock = model.leases.find(({ id }) => id === env.LOCKD_LEASE_ID);
+  if (lock === undefined || exitCode !== 0) return;
+  const isFreed = lock !== named && isHeld(lock, before) && !isHeld(lock, after);
+  const hasWarned = stderr.includes("now works without that lock");
+  if (isFreed || hasWarned) model.verdict.check("namesFreedLock", isFreed === hasWarned);
+}
+
+/** After the run's own commit. A begun transaction is the script's own affair. */
+export function checkEndOfRun({ changes, verdict }: Model, { exitCode, stderr }: Output): void {
+  const left = changes.filter(({ state, txn }) => state === "staged" && !txn.isBegun);
+  const warning = /the command has left .*/.exec(stderr)?.[0];
+  if (exitCode !== 0 || (left.length === 0 && warning === undefined)) return;
+  const namesAll = left.every(({ address }) => warning?.includes(address.name));
+  verdict.check("runNamesStaged", left.length > 0 && namesAll);
 }
 
 function checkNotes({ verdict }: Model, { stderr, exitCode, env }: Event): void {

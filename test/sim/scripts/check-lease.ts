@@ -17,7 +17,7 @@ const lostExitCode = 6;
 /** Half of the least difference between two TTLs. */
 const ttlToleranceSeconds = 15;
 
-function leaseOf(scope: Scope, { step }: Event<LeaseStep["kind"]>): Lease | undefined {
+export function leaseOf(scope: Scope, { step }: Event<LeaseStep["kind"]>): Lease | undefined {
   return step.naming === "plain" ? scope.current : scope.leases.get(step.key);
 }
 
@@ -121,7 +121,7 @@ function checkHeldRelease(model: Model, scope: Scope, event: Event<"release">, l
     } else model.decide(txn, "rolled back", event);
   } else if (isChanged) {
     if (isInCallersTxn(scope, lease) && isIntact) {
-      const hasWarned = stderr.includes("warning");
+      const hasWarned = stderr.includes("warning: this release");
       if (txn.isBegun || staged.some((change) => change.process === txn.process)) {
         verdict.check("childWarns", hasWarned);
       } else if (staged.every((change) => isWithin(scope.process, change.process))) {

@@ -33,6 +33,8 @@ const intendedNotes = [
   /^warning: transaction ID is local to PLACE; if PLACE is another island/,
   /^warning: the begun transaction was (committed|rolled back) earlier/,
   /^warning: this release has (committed|rolled back) the whole transaction of the script's caller/,
+  /^warning: this (commit|rollback) has also released \S+, so the command of lockd run now works/,
+  /^lockd run: warning: the command has left .+ staged, and not committed; /,
   /^note: this (enqueue|dequeue) is outside the transaction/,
   /^note: this is \S+ on PLACE, which this shell holds/,
 ];

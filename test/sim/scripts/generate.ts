@@ -44,7 +44,10 @@ function withOuterLock(steps: readonly Step[], seed: number, setting: Setting): 
   const start = { kind: "acquire", key, ttlSeconds: 300 } as const;
   // A run without `--islands` refuses the keys of another island.
   if (seed % 7 === 3 && setting.addressFlag !== "island") {
-    return [{ kind: "run", start, steps: withoutSleeps(steps), end: { kind: "commit" } }];
+    // A commit or rollback in the command frees the run's key only if that was changed.
+    const change = { kind: "update", key, naming: "plain", mark: 99 } as const;
+    const command = [...(seed % 3 === 0 ? [change] : []), ...withoutSleeps(steps)];
+    return [{ kind: "run", start, steps: command, end: { kind: "commit" } }];
   }
   if (seed % 7 !== 4) return steps;
   const end = { kind: "release", key, naming: "plain", rollback: false, printsEnv: false } as const;

@@ -32,6 +32,8 @@ const noteRules = {
     "a child warns when its release commits the changes or begun transaction of its caller",
   childQuiet: "a child does not warn of a commit that concerns nobody else",
   outerLock: "no note of a run's command advises releasing the run's lock",
+  namesFreedLock: "a command warns exactly when it frees the lock of its run without naming it",
+  runNamesStaged: "a run names the later changes that its command leaves staged, and no others",
   noStorageKey: "no note prints the storage key of a message",
   tooLate: "a rollback that comes too late says so",
 };

@@ -1,6 +1,6 @@
 /** Runs a script, and shows each command to the model. Failed commands do not end the script. */
 import { setTimeout } from "node:timers/promises";
-import { checkCommand } from "./check-command.ts";
+import { checkCommand, checkEndOfRun } from "./check-command.ts";
 import { type Output, skipTime } from "./machine.ts";
 import { begunTxn, type Event, forkScope, Model, newScope, type Scope } from "./model.ts";
 import { observeKey, observeQueue, type View, type Views } from "./observe.ts";
@@ -93,6 +93,7 @@ class Runner {
     });
     if (this.#verdict.hasWrongEffect) return;
     await this.#check(end, output, shell, scope);
+    checkEndOfRun(this.#model, output);
     this.#verdict.check("released", this.#views.get(start.key)?.lease === undefined);
   }
 
