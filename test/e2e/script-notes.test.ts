@@ -76,3 +76,13 @@ test("a worker's command is not told to commit or release the state of its messa
   );
   expect(stderr).toBe("default:lock was not held under this lease any more\n");
 });
+
+test("a release does not call a message staged that the worker's ack commits", async () => {
+  const { lines, stderr } = await run(
+    `lockd enqueue jobs x >/dev/null
+    lockd work jobs --max 1 --stateful -- sh job.sh
+    lockd work q --no-wait -- cat`,
+    { "job.sh": `put; ${enqueue}; take a; free` },
+  );
+  expect([lines, stderr]).toEqual([["x"], ""]);
+});

@@ -28,9 +28,12 @@ export function heldText({ env }: ShellView, held: readonly ShellLease[]): strin
 /** @param isCallers the changes are not this script's to commit */
 export function noteStaged(shell: ShellView, txnId: string, isCallers = false): void {
   // An enclosing run commits by itself, and so does a worker for the state of its message.
-  const ofWorker = shell.state.leases.find(({ key }) => isQueueKey(key))?.leaseId ?? "";
-  const staged = shell.history(txnId).staged.filter(({ leaseId }) => leaseId !== ofWorker);
+  const ofWorker = shell.state.leases.find(({ key }) => isQueueKey(key));
+  const workersId = ofWorker?.leaseId ?? "";
+  const staged = shell.history(txnId).staged.filter(({ leaseId }) => leaseId !== workersId);
   if (staged.length === 0 || holderOf(txnId, shell.env) !== undefined) return;
+  // The worker's ack commits messages too, unless a changed key has joined them.
+  if (ofWorker?.txnId === txnId && staged.every(({ leaseId }) => !leaseId)) return;
   const rights = txnLocalOf(txnId, shell.env) === false ? "with a coordinator's rights " : "";
   const byId = `${rights}run lockd txn commit ${txnId}`;
   const way = staged.some(({ leaseId }) => leaseId) ? `release a changed key, or ${byId}` : byId;
