@@ -46,7 +46,7 @@ export function transportTo(stage: Stage, store: StoreName, caller: Caller): Loc
   return {
     ...methodsOf(undefined, ["acquire", "abandon", "keepAlive", "release", "get", "update"]),
     queues: methodsOf("queues", ["enqueue", "dequeue", "extend", "ack", "nack"]),
-    transactions: methodsOf("transactions", ["decide", "list", "replay"]),
+    transactions: methodsOf("transactions", ["decide", "explain", "list", "replay"]),
     close: async () => {},
   };
 }
@@ -89,7 +89,7 @@ async function send(provided: Sending): Promise<unknown> {
   // A transport that has sent a request twice says so: the other attempt may have taken effect.
   if (reply.kind === "error") throw isResent ? asUnknown(reply.error) : reply.error;
   stage.note(`${caller.name} gets no response to ${step} from ${store}`);
-  const details = { operation: name, outcomeUnknown: name !== "get" && name !== "list" };
+  const details = { operation: name, outcomeUnknown: !["get", "explain", "list"].includes(name) };
   throw new LockdTransportError("transport", `no response to ${name}`, details);
 }
 
