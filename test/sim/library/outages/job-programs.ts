@@ -22,7 +22,11 @@ async function enqueueJobs({ other }: Context, count: number): Promise<void> {
 }
 
 /** Runs workers, each with a job, until the queue is empty. */
-async function work(context: Context, handler: Handler, { workers = 1, transaction = false } = {}) {
+export async function work(
+  context: Context,
+  handler: Handler,
+  { workers = 1, transaction = false } = {},
+) {
   const { lockd, defineQueue, countIn, sleep } = context;
   await enqueueJobs(context, workers);
   const options = { subscribe: { visibilityMs: 20_000 }, retryDelayMs: 200, onError: ignore };

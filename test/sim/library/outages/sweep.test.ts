@@ -25,6 +25,8 @@ describe("the sweep finds", { timeout }, () => {
   test.for([
     ["whole", "await using, with two keys"],
     ["dead letters", "a worker that calls lockd"],
+    ["told", "withLease of an unchanged key, joined by a message"],
+    ["told", "a transaction, joined by another program"],
     ["prompt", "six releases"],
     ["quiet", "a rollback in finally"],
   ] as const)("that 0.7.0 breaks the law: %s", async ([law, program]) => {

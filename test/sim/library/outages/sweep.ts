@@ -9,10 +9,11 @@ import { Aborted, Program } from "../program.ts";
 import { playOn, productCode } from "../simulation.ts";
 import { type LibraryCode, Stage } from "../stage.ts";
 import { jobPrograms } from "./job-programs.ts";
+import { joinPrograms } from "./join-programs.ts";
 import { keyPrograms } from "./key-programs.ts";
 import type { Context, OrdinaryProgram, OrdinaryPrograms } from "./ordinary-program.ts";
 
-export const programs: OrdinaryPrograms = { ...keyPrograms, ...jobPrograms };
+export const programs: OrdinaryPrograms = { ...keyPrograms, ...jobPrograms, ...joinPrograms };
 
 export const lastRelease = releases.at(-1) as Release;
 
@@ -162,6 +163,8 @@ function brokenLaws(program: OrdinaryProgram, result: Run, outage?: Outage): Law
 function isWorse(program: OrdinaryProgram, now: Run, before: Run, outage: Outage): boolean {
   // A run that has committed half has freed its keys in the wrong way.
   if (program.commitsAfterFailure || brokenLaws(program, before).includes("whole")) return false;
+  // A success that has lost the work was none.
+  if (brokenLaws(program, before).includes("told")) return false;
   const hasFailed = before.error === undefined && now.error !== undefined;
   // Only a commit that has waited frees the key of a block that has failed.
   const isCommitted = before.error !== undefined && before.parts.includes("done");
