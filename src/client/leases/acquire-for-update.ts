@@ -23,9 +23,9 @@ import {
 } from "../retry/retry.ts";
 import { acquireLease } from "./confirmed-acquire.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
-import type { AcquireRequest, StateSnapshot, UpdateContext } from "./lease-types.ts";
+import type { AcquireRequest, StateSnapshot, UpdateContext, UpdateSession } from "./lease-types.ts";
 import { releaseLease, wasCommitted } from "./release.ts";
-import { Session, SessionWithState } from "./session.ts";
+import { type ReleaseOptions, Session } from "./session.ts";
 import { StateCalls } from "./state-calls.ts";
 import { runUnderLease } from "./with-lease.ts";
 
@@ -90,6 +90,22 @@ class HandlerContext extends StateCalls implements UpdateContext {
 
   get signal(): AbortSignal {
     return (this.#work ?? this.session).signal;
+  }
+}
+
+/** A session together with the state seen when its lease was granted. */
+class SessionWithState extends Session implements UpdateSession {
+  readonly state: StateSnapshot;
+
+  constructor(lease: HeldLease, state: StateSnapshot) {
+    super(lease, "session");
+    this.state = state;
+  }
+
+  override async endLease(o?: ReleaseOptions): Promise<void> {
+    // An unread state body must not hold up the release.
+    await this.state.close().catch(() => {});
+    await super.endLease(o);
   }
 }
 
