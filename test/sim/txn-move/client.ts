@@ -6,7 +6,9 @@ import { Caller, type CallerDependencies, GaveUp } from "../caller.ts";
 
 /** One transaction as its client saw it. */
 export interface Move {
-  readonly txnId: string;
+  /** Chosen by the client, or that of a plain delivery. */
+  txnId: string;
+  isPlain: boolean;
   /** The message it took; undefined: it only sends. */
   taken: string | undefined;
   /** The mark of each message that was confirmed as staged, by message id. */
@@ -37,6 +39,7 @@ export class MoveClient {
     const { rng, moves, name, scheduler } = this.#parts;
     const move: Move = {
       txnId: this.#caller.nextTxnId(),
+      isPlain: false,
       taken: undefined,
       sent: new Map(),
       asked: undefined,
@@ -50,8 +53,10 @@ export class MoveClient {
       await this.#decide(move, undefined);
       return;
     }
+    move.isPlain = rng.chance(0.3);
     const delivery = await this.#take(move);
     if (delivery === undefined) return;
+    move.txnId = delivery.txnId;
     const mark = Buffer.from(delivery.payload as Uint8Array).toString();
     move.taken = mark;
     // Longer than some leases, so another consumer may get the message.
@@ -62,9 +67,11 @@ export class MoveClient {
     await this.#decide(move, delivery);
   }
 
-  async #take({ txnId }: Move): Promise<Delivery | undefined> {
+  async #take({ txnId: chosen, isPlain }: Move): Promise<Delivery | undefined> {
     const { rng, queues, name } = this.#parts;
-    const visibilityTimeoutSeconds = rng.pick([2, 5, 15, 40]);
+    // A plain delivery that is not extended must not outlast the 30 s of the message that it sends.
+    const visibilityTimeoutSeconds = rng.pick([2, 5, 15, isPlain ? 25 : 40]);
+    const txnId = isPlain ? undefined : chosen;
     const request = { queue: rng.pick(queues), owner: name, waitSeconds: 2, txnId };
     const page = await this.#caller.call<readonly Delivery[]>("dequeue", (lockd, signal) =>
       lockd.queues.dequeue({ ...request, visibilityTimeoutSeconds }, { signal }),
@@ -91,7 +98,8 @@ export class MoveClient {
     move.asked = state;
     for (let time = 0; time < 3; time += 1) {
       try {
-        if (delivery !== undefined && rng.chance(0.5)) {
+        // A decision by id leaves a plain delivery alone.
+        if (delivery !== undefined && (move.isPlain || rng.chance(0.5))) {
           const verb = state === "commit" ? "ack" : "nack";
           await this.#caller.call<unknown>(verb, (lockd) =>
             lockd.queues[verb](identityOf(delivery)),

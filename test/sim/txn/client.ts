@@ -2,11 +2,14 @@
 import type { AcquireResult, LeaseAddress } from "../../../src/api/lockd.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
 import { Caller, type CallerDependencies, GaveUp } from "../caller.ts";
+import { maxTtlSeconds } from "../node.ts";
 
 /** One transaction as its client saw it. */
 export interface Attempt {
   readonly mark: string;
-  readonly txnId: string;
+  /** Chosen by the client, or that of the plain lease on the first key. */
+  txnId: string;
+  readonly isPlain?: boolean;
   readonly keys: readonly string[];
   readonly beganAt: number;
   /** What each key showed before. */
@@ -19,6 +22,8 @@ export interface Attempt {
 export interface TxnClientDependencies extends CallerDependencies {
   readonly keys: readonly string[];
   readonly attempts: Attempt[];
+  /** The share of transactions that take the id of a plain lease. */
+  readonly plainShare: number;
 }
 
 export class TxnClient {
@@ -43,6 +48,7 @@ export class TxnClient {
     const attempt: Attempt = {
       mark: `${name}-${round}`,
       txnId,
+      isPlain: rng.chance(this.#parts.plainShare),
       keys: chosen,
       beganAt: scheduler.now,
       read: new Map(),
@@ -59,16 +65,19 @@ export class TxnClient {
 
   async #stage(attempt: Attempt): Promise<readonly LeaseAddress[]> {
     const { rng, name } = this.#parts;
-    const { txnId, mark } = attempt;
+    const { mark, isPlain } = attempt;
     const leases: LeaseAddress[] = [];
     for (const key of attempt.keys) {
-      const ttlSeconds = this.#ttl();
+      const isFirst = leases.length === 0;
+      const ttlSeconds = this.#ttl(attempt, key);
+      const txnId = isPlain && isFirst ? undefined : attempt.txnId;
       const request = { key, owner: name, txnId, ttlSeconds, blockSeconds: 5 };
       const granted = await this.#caller.call<AcquireResult>(`acquire ${key}`, (lockd, signal) =>
         lockd.acquire(request, { signal }),
       );
       const { leaseId, fencingToken } = granted;
-      leases.push({ key, leaseId, fencingToken, txnId });
+      attempt.txnId = txnId ?? granted.txnId;
+      leases.push({ key, leaseId, fencingToken, txnId: attempt.txnId });
     }
     for (const lease of leases) {
       const key = lease.key ?? "";
@@ -80,15 +89,19 @@ export class TxnClient {
       await this.#caller.call(`update ${key}`, (lockd) => lockd.update(lease, body));
       if (rng.chance(0.1)) {
         await this.#caller.call(`keep ${key}`, (lockd) =>
-          lockd.keepAlive({ ...lease, ttlSeconds: this.#ttl() }),
+          lockd.keepAlive({ ...lease, ttlSeconds: this.#ttl(attempt, key) }),
         );
       }
     }
     return leases;
   }
 
-  /** Varied, so that some leases of a transaction expire long before the others. */
-  #ttl(): number {
+  /**
+   * Varied, so that some leases of a transaction expire long before the others. A plain lease
+   * expires first, because the rollback of a joined lease that has expired may leave it alone.
+   */
+  #ttl({ isPlain, keys }: Attempt, key: string): number {
+    if (isPlain) return key === keys[0] ? this.#parts.rng.pick([3, 6, 15]) : maxTtlSeconds;
     return this.#parts.rng.pick([3, 6, 15, 40]);
   }
 
@@ -99,7 +112,8 @@ export class TxnClient {
     const rollback = state === "rollback";
     for (let time = 0; time < 3; time += 1) {
       try {
-        if (rng.chance(0.5)) {
+        // A decision by id leaves a plain lease alone.
+        if (attempt.isPlain || rng.chance(0.5)) {
           const what = `release ${lease.key}`;
           await this.#caller.call(what, (lockd) => lockd.release({ ...lease, rollback }));
           // A release confirms that the lease is gone, not how the transaction ended.

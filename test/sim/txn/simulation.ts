@@ -32,6 +32,7 @@ export class TxnSimulation {
   readonly #cluster: Cluster;
   readonly #keys: readonly string[];
   readonly #attempts: Attempt[] = [];
+  readonly #plainShare: number;
 
   constructor(seed: number, options: { readonly mutant?: Mutant; readonly trace?: boolean }) {
     this.#seed = seed;
@@ -39,6 +40,8 @@ export class TxnSimulation {
     this.#rng = rng;
     const exclusive = rng.chance(0.45);
     const clockFaults = rng.chance(0.2);
+    // With wrong clocks, a joined lease may expire before the plain one.
+    this.#plainShare = clockFaults ? 0 : 0.3;
     this.#keys = Array.from(
       { length: rng.pick([2, 3, 4]) },
       (_, at) => `k${at}${at === 1 ? ": é@x" : ""}`,
@@ -66,7 +69,7 @@ export class TxnSimulation {
     const all = Array.from({ length: clients }, (_, number) => {
       const name = `c${number}`;
       const parts = { name, number, nodes, network, scheduler, pauseMs, rng: rng.fork(name) };
-      return new TxnClient({ ...parts, ...own });
+      return new TxnClient({ ...parts, ...own, plainShare: this.#plainShare });
     });
     await cluster.runAll(all, workMsMax);
     await cluster.stopFaults(settleMs);
