@@ -40,10 +40,10 @@ export class Caller {
     this.#deps = deps;
   }
 
-  /** @throws GaveUp */
-  async call<T>(what: string, run: NodeCall<T>): Promise<T> {
+  /** Calls `target`, or else any node. @throws GaveUp */
+  async call<T>(what: string, run: NodeCall<T>, target?: SimNode): Promise<T> {
     const { nodes, rng, network, name } = this.#deps;
-    const node = rng.pick(nodes);
+    const node = target ?? rng.pick(nodes);
     const call = {
       verb: "joint" as const,
       about: { what, by: name },

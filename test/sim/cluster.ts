@@ -39,6 +39,7 @@ export interface ClusterDependencies {
   readonly registry?: SimWaiterRegistry | undefined;
   readonly isEncrypted?: boolean;
   readonly queuePageSize?: number | undefined;
+  readonly hasDatedIds?: boolean;
   /** False: nodes start no sweeps of their own while the faults last. */
   readonly sweeps?: boolean;
   /** How long decisions are remembered; for ever when absent. */
@@ -59,7 +60,7 @@ export class Cluster {
   constructor(deps: ClusterDependencies) {
     this.#deps = deps;
     const { rng, scheduler, faults, trace, exclusive, clockFaults, mutant } = deps;
-    const { isEncrypted, retentionSeconds, queuePageSize, registry } = deps;
+    const { isEncrypted, retentionSeconds, queuePageSize, hasDatedIds, registry } = deps;
     this.truth = isEncrypted ? decryptedTruth(this.stored) : this.stored;
     this.network = new QueueNetwork({ scheduler, faults, rng: rng.fork("network"), trace });
     const healed = new Promise<void>((resolve) => {
@@ -80,6 +81,7 @@ export class Cluster {
           isEncrypted,
           retentionSeconds,
           queuePageSize,
+          hasDatedIds,
           registry,
           scheduler,
           faults,

@@ -1,3 +1,4 @@
+import type { Clock } from "../../src/ports/clock.ts";
 import type { Random } from "../../src/ports/random.ts";
 import type { Rng } from "./rng.ts";
 
@@ -24,4 +25,15 @@ export function simRandom(rng: Rng, prefix: number): Random {
       return `00000000-0000-7000-8000-${node}${count.toString(16).padStart(8, "0")}`;
     },
   };
+}
+
+/** Puts the time into secret ids, so that an engine can tell which are older than its process. */
+export function withDates(random: Random, clock: Clock): Random {
+  const secretXid = (): string => {
+    const time = (Math.floor(clock.wallMs() / 1000) * 8).toString(32).padStart(7, "0");
+    const xid = random.xid();
+    // The life's prefix and the low digits of its count keep the id unique.
+    return `${time}${xid.slice(1, 5)}${xid.slice(9, 13)}${xid.slice(15)}`;
+  };
+  return { ...random, secretXid };
 }

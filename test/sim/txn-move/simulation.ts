@@ -138,7 +138,9 @@ export class MoveSimulation {
  * Disables duplicated requests: a duplicated dequeue takes a second message that its client never
  * sees, which this workload does not test. Lost and late requests remain.
  */
-function withoutDoubles(rates: ReadonlyMap<FaultKind, number>): ReadonlyMap<FaultKind, number> {
+export function withoutDoubles(
+  rates: ReadonlyMap<FaultKind, number>,
+): ReadonlyMap<FaultKind, number> {
   return new Map([...rates].filter(([kind]) => kind !== "net-duplicate"));
 }
 
