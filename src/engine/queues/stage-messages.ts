@@ -90,8 +90,9 @@ export async function stageMessages(
     ({ at }) => ({ namespace: at.namespace, key: messageKeyOf(at), staged: true }) as const,
   );
   await deps.loadLeases(txnId, caller);
-  // An implicit delivery keeps the transaction open. One search for each queue is enough.
-  const deliveryEndMs = stagedMessageIds.length > 0 ? 0 : deps.directory.deliveriesEndMs(txnId);
+  // An implicit delivery keeps the transaction open. A server has many, and need search only once.
+  const hasSearched = deps.store.capabilities.exclusive && stagedMessageIds.length > 0;
+  const deliveryEndMs = hasSearched ? 0 : deps.directory.deliveriesEndMs(txnId);
   const { joining } = transactions();
   const keyRef = batch && records.batchKey(target, batch.key);
   const staged: Decide<Written> = (view) => {

@@ -90,3 +90,26 @@ test("a damaged key does not fail a join after a restart", async () => {
   const { engine } = testEngine({ store });
   await expect(engine.acquire({ key: "second", owner, txnId })).resolves.toMatchObject({ txnId });
 });
+
+test("an acquire fails if the store cannot make the first lease part of the transaction", async () => {
+  const { engine, store } = testEngine();
+  const first = await engine.acquire({ key: "first", owner });
+  await engine.update(first, body);
+  store.scripts.push({ kind: "work" }, { kind: "fail", failure: new StoreFailure("full", "full") });
+  const request = { key: "second", owner, txnId: first.txnId, idempotencyKey: "x".repeat(16) };
+  await expect(engine.acquire(request)).rejects.toMatchObject({ outcomeUnknown: true });
+  await engine.release({ ...(await engine.acquire(request)), decide: true });
+  expect(await engine.status({ key: "first" })).toMatchObject({ held: false, version: 1 });
+});
+
+test("a message lives as long as its delivery, also after one from another process", async () => {
+  const store = new ScriptedStore({ exclusive: false });
+  const { engine, clock } = testEngine({ store });
+  await engine.queues.enqueue({ queue: "in" }, body);
+  const request = { queue: "in", owner, waitSeconds: -1, visibilityTimeoutSeconds: 600 };
+  const [{ txnId = "" } = {}] = await engine.queues.dequeue(request);
+  await testEngine({ store }).engine.queues.enqueue({ queue: "out", txnId }, body);
+  await engine.queues.enqueue({ queue: "out", txnId }, body);
+  await clock.advance(590_000);
+  expect(await engine.transactions.replay({ txnId })).toMatchObject({ state: "pending" });
+});

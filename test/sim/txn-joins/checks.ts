@@ -51,12 +51,9 @@ export const exceptions: Readonly<Record<string, Exception>> = {
     applies: (attempt) =>
       isLeaseLeft(attempt) && attempt.plan.joins.find(hasHolder)?.kind !== "delivery",
   },
-  "a second holder may commit after a nack or the rollback of an unchanged key": {
+  "a second holder may commit after a nack": {
     frees: ["joined"],
-    applies: ({ plan }) => {
-      const isUnchanged = plan.ending === "rollback" && plan.change === "never";
-      return !isChosen(plan.source) && (plan.ending === "nack" || isUnchanged) && hasFinisher(plan);
-    },
+    applies: ({ plan }) => !isChosen(plan.source) && plan.ending === "nack" && hasFinisher(plan),
   },
   "a second holder may commit after an expiry": {
     frees: ["own", "joined"],
