@@ -20,6 +20,8 @@ const lookupTimeoutMs = 2_000;
 interface Sent {
   readonly client: ClientBase;
   readonly count: number;
+  /** The failure of a nested piece of work has rolled them back. */
+  readonly isDiscarded?: true;
 }
 
 export class SentMessages {
@@ -45,6 +47,18 @@ export class SentMessages {
     return this.#sent.has(txnId);
   }
 
+  /** True if work that returns is to commit them. */
+  areStaged(txnId: string): boolean {
+    const sent = this.#sent.get(txnId);
+    return sent !== undefined && !sent.isDiscarded;
+  }
+
+  /** The outer work may catch that failure and return, without knowing that its messages are gone. */
+  discard(txnId: string): void {
+    const sent = this.#sent.get(txnId);
+    if (sent !== undefined) this.#sent.set(txnId, { ...sent, isDiscarded: true });
+  }
+
   /** Call when the transaction is decided, or its work has failed. */
   forget(txnId: string): void {
     this.#sent.delete(txnId);
@@ -58,6 +72,10 @@ export class SentMessages {
 
   endHold(txnId: string): void {
     this.#held.delete(txnId);
+  }
+
+  isHeld(txnId: string): boolean {
+    return this.#held.has(txnId);
   }
 
   /** Call after `action`, a release or ack that may not have committed. Never rejects. */

@@ -225,7 +225,7 @@ export interface LeaseSession extends StateAccess, AsyncDisposable {
   /**
    * What joins this id is committed with the key's changes, but not by a plain release of the
    * unchanged key. "What joins an id" in `docs/reference/transactions.md` lists such limits;
-   * `transaction()` has none of them.
+   * for all or nothing, use `transaction()`.
    */
   readonly txnId: string;
   readonly owner: string;

@@ -20,6 +20,7 @@ import { Snapshot } from "../calls/once-body.ts";
 import { asUnknown, isUnsent, mayHaveTakenEffect, unknownIfAborted } from "../calls/outcome.ts";
 import { dateOf, withoutEmpty } from "../calls/results.ts";
 import { call, callParameter, type Signatures } from "../calls/signatures.ts";
+import { afterRelease } from "./after-release.ts";
 import { type HeldLease, isOwnConflict } from "./held-lease.ts";
 import type {
   CasOptions,
@@ -256,6 +257,8 @@ export class StateCalls implements StateAccess {
         if (result.released) lease.end();
         else await releaseLease(lease, call);
         lease.isCommitted = true;
+        const checked = afterRelease(lease);
+        if (checked !== undefined) await checked;
         return response;
       } catch (error) {
         const isCutShort = call.signal?.aborted === true && !isUnsent(call.sending);

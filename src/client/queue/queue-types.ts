@@ -159,8 +159,8 @@ export interface QueueMessage
   readonly leaseExpiresAt: Date;
   /**
    * The ack commits the messages that were sent under this id, unless a key has joined it too.
-   * "What joins an id" in `docs/reference/transactions.md` lists such limits; `transaction()` has
-   * none of them.
+   * "What joins an id" in `docs/reference/transactions.md` lists such limits; for all or nothing,
+   * use `transaction()`.
    */
   readonly txnId?: string;
   readonly correlationId?: string;

@@ -18,6 +18,7 @@ import { withoutNulls } from "../arguments/copies.ts";
 import { anySignal, callOptions, transportOptions } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import { leftUntilAbort } from "../calls/holder-calls.ts";
+import { sentMessagesOf } from "../calls/sent-messages.ts";
 import type { Signatures } from "../calls/signatures.ts";
 import { isKeyOf } from "../leases/acquire.ts";
 import { acquireLease } from "../leases/confirmed-acquire.ts";
@@ -140,7 +141,9 @@ export class TransactionPart implements TransactionCalls {
     const call = transportOptions(this.client, { correlationId, ...limits });
     try {
       const state = await txnState(this.client.lockd.transactions, txnId, call, !distributed);
-      this.hasOthers = state === "pending";
+      // The commit must report a rollback, unless the body has asked for that by the id.
+      const isLost = state === "rollback" && sentMessagesOf(this.client.options).isHeld(txnId);
+      this.hasOthers = state === "pending" || isLost;
     } catch (error) {
       // A client that may not ask could not decide either.
       if (!(error instanceof LockdApiError && [403, 404].includes(error.status))) throw error;

@@ -49,7 +49,12 @@ export function txnCalls(client: ClientBase): TxnApi {
     const result = await givingBack(failures?.preceding(-Infinity), call, (limited) =>
       unknownIfAborted(limited, (noted) => decideById(client.lockd, request, noted)),
     );
-    if (result.state !== "pending") sentMessagesOf(client.options).forget(r.txnId);
+    if (result.state !== "pending") {
+      // The program knows the outcome, so it need not be told of it again.
+      const sent = sentMessagesOf(client.options);
+      sent.forget(r.txnId);
+      sent.endHold(r.txnId);
+    }
     const committed = result.state === "commit" && client.shared.sessionsByTxn.get(r.txnId);
     for (const { lease } of committed || []) lease.warnOfDroppedAttachments?.();
     return result;

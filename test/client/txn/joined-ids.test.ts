@@ -38,6 +38,10 @@ const runners: Record<string, (client: LockdClient, work: Work) => Promise<unkno
     client.acquireForUpdate({ key: "k", ...long }, ({ session }) => work(session.txnId)),
 };
 
+function failNested(client: LockdClient, txnId: string | undefined): Promise<never> {
+  return client.withLease("inner", () => Promise.reject(new Error("nested")), { txnId });
+}
+
 describe.each(Object.entries(runners))("%s with an unchanged key", (_name, run) => {
   test.each(["enqueue", "enqueueMany"] as const)("commits the message of %s", async (call) => {
     const { client, sent, warnings } = fixture();
@@ -73,6 +77,15 @@ describe.each(Object.entries(runners))("%s with an unchanged key", (_name, run) 
     const { client, other, sent, warnings } = fixture();
     await run(client, (txnId) => other.enqueue("out", "x", { txnId }));
     expect([await sent(), warnings]).toEqual([0, []]);
+  });
+
+  test("warns if nested work has failed and so rolled its message back", async () => {
+    const { client, sent, warnings } = fixture();
+    await run(client, async (txnId) => {
+      await client.enqueue("out", "x", { txnId });
+      await failNested(client, txnId).catch(() => {});
+    });
+    expect([await sent(), warnings]).toEqual([0, [expect.stringContaining("rolled back")]]);
   });
 
   test("succeeds after the work has rolled back through a second key", async () => {
@@ -179,11 +192,35 @@ describe("the warning of a message that is left staged", () => {
     expect(warnings).toEqual([expect.stringMatching(/the ack of message .* rolled back/)]);
   });
 
+  test("comes after an ack whose handler has caught the failure of a nested lease", async () => {
+    const { client, job, warnings } = fixture();
+    const message = await job();
+    await client.enqueue("out", "x", { txnId: message.txnId });
+    await failNested(client, message.txnId).catch(() => {});
+    await message.ack();
+    expect(warnings).toEqual([expect.stringMatching(/the ack of message .* rolled back/)]);
+  });
+
+  test.each(["save", "saveAndRelease"] as const)(
+    "comes after a change by %s that was committed without its message",
+    async (call) => {
+      const { client, other, warnings } = fixture();
+      await client.withLease("k", async (lease) => {
+        await client.enqueue("out", "x", { txnId: lease.txnId });
+        await other.txn.rollback({ txnId: lease.txnId });
+        await lease[call](1);
+      });
+      expect(warnings).toEqual([expect.stringMatching(/the commit of "k" .* rolled back/)]);
+    },
+  );
+
   type Fixture = ReturnType<typeof fixture>;
   const rightPrograms: Record<string, (given: Fixture, txnId: string) => Promise<unknown>> = {
     "has committed by id": ({ client }, txnId) => client.txn.commit({ txnId }),
     "has rolled back by id": ({ client }, txnId) => client.txn.rollback({ txnId }),
     "has had another client commit": ({ other }, txnId) => other.txn.commit({ txnId }),
+    "cleans up after a nested failure": ({ client }, txnId) =>
+      failNested(client, txnId).catch(() => {}),
     "holds another key": ({ client }, txnId) => client.acquire("b", { txnId }),
     "holds a joined delivery": ({ job }, txnId) => job(txnId),
     "has nacked a joined delivery": async ({ job }, txnId) => (await job(txnId)).nack(),
@@ -250,6 +287,26 @@ describe("a transaction that changes nothing itself", () => {
     });
     await expect(run).rejects.toThrow("half-way");
     await expect((await joined.promise).release()).rejects.toMatchObject({ staged: true });
+  });
+
+  test("fails if what has joined was rolled back at its deadline", async () => {
+    const { client, other, clock } = fixture();
+    const run = client.transaction(async ({ txnId }) => {
+      await other.enqueue("out", "x", { txnId });
+      await clock.advance(31_000);
+      await other.txn.replay(txnId);
+    });
+    await expect(run).rejects.toMatchObject({ code: "txn_conflict" });
+  });
+
+  test.each(["commit", "rollback"] as const)("resolves after its own %s by id", async (call) => {
+    const { client, other } = fixture();
+    const run = client.transaction(async (tx) => {
+      await other.enqueue("out", "x", { txnId: tx.txnId });
+      await client.txn[call]({ txnId: tx.txnId });
+      return tx.txnId;
+    });
+    expect((await client.txn.replay(await run)).state).toBe(call);
   });
 
   test("asks the store only if its id was read, and decides nothing if none has joined", async () => {
