@@ -86,3 +86,15 @@ test("a release does not call a message staged that the worker's ack commits", a
   );
   expect([lines, stderr]).toEqual([["x"], ""]);
 });
+
+test.each([
+  [`put; ${enqueue}; take a; put`, ["a message of queue q, default:a"]],
+  [`put; ${enqueue}; take a; put; free`, []],
+  [`take a; put; free; begin; take b; put; free`, []],
+])("a quiet worker names what its ack has left of `%s`", async (job, names) => {
+  const { stderr } = await run(
+    "lockd enqueue jobs x >/dev/null; lockd work jobs --quiet --max 1 --stateful -- sh job.sh",
+    { "job.sh": job },
+  );
+  expect(stderr.match(/(?<=its command has not committed ).*(?=;)/g) ?? []).toEqual(names);
+});
