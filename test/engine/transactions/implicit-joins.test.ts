@@ -113,3 +113,18 @@ test("a message lives as long as its delivery, also after one from another proce
   await clock.advance(590_000);
   expect(await engine.transactions.replay({ txnId })).toMatchObject({ state: "pending" });
 });
+
+test("a replay reports the commit that has got ahead of its rollback at the deadline", async () => {
+  const store = new ScriptedStore({ exclusive: false });
+  const holder = testEngine({ store });
+  const other = testEngine({ store });
+  const lease = await holder.engine.acquire({ key: "k", owner, ttlSeconds: 600 });
+  const { txnId } = lease;
+  await other.engine.queues.enqueue({ queue: "out", txnId }, body);
+  await other.clock.advance(31_000);
+  store.scripts.push({
+    kind: "after",
+    rival: () => holder.engine.release({ ...lease, decide: true }),
+  });
+  expect(await other.engine.transactions.replay({ txnId })).toMatchObject({ state: "commit" });
+});

@@ -181,8 +181,10 @@ export class TxnRouter {
     const { log, keys, recorder, distributed } = this.#deps;
     const routed = await recorder.change((attempt): Decision<DurableDecision | ToLeader> => {
       const stored = log.readIn(attempt.view, request.txnId);
-      const { record } = stored;
-      if (record === undefined) return { kind: "keep", result: { state: request.state } };
+      const { record, marker } = stored;
+      // A renewal and a commit may have got ahead of the rollback at the deadline.
+      if (record === undefined)
+        return { kind: "keep", result: { state: (marker ?? request).state } };
       const state = dueOutcome(record, keys.nowMs());
       if (state === undefined) return { kind: "keep", result: { state: "pending" } };
       const { tcTerm, shared } = record;
