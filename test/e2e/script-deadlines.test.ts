@@ -70,6 +70,11 @@ test.each([
   expect((await run(script, files)).lines).toEqual(["short"]);
 });
 
+test("a message does not live as long as the next holder of a key that the script has lost", async () => {
+  const script = "begin; take a; expire a; (begin; take a); sh send.sh";
+  expect((await run(script, files)).lines).toEqual(["short"]);
+});
+
 test("an enqueue that stages nothing begins no transaction", async () => {
   const { lines } = await run(`
     lockd enqueue q x --dedupe-key k >/dev/null; take a

@@ -98,3 +98,12 @@ test.each([
   );
   expect(stderr.match(/(?<=its command has not committed ).*(?=;)/g) ?? []).toEqual(names);
 });
+
+test("a release names the message of a job if a changed key keeps the ack from committing it", async () => {
+  const { stderr } = await run(
+    `lockd enqueue jobs x >/dev/null
+    lockd work jobs --max 1 --stateful -- sh job.sh`,
+    { "job.sh": `${enqueue}; take a; put; take b; free` },
+  );
+  expect(stderr).toContain("still staged, and not committed: a message of queue q, default:a");
+});

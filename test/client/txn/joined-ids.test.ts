@@ -238,6 +238,36 @@ describe("the warning of a message that is left staged", () => {
     expect(warnings).toEqual([]);
   });
 
+  test("spares a job that is nacked", async () => {
+    const { client, job, warnings } = fixture();
+    const message = await job();
+    await client.enqueue("out", "x", { txnId: message.txnId });
+    await message.nack();
+    expect(warnings).toEqual([]);
+  });
+
+  test("spares a client whose own message was a duplicate", async () => {
+    const { client, other, warnings } = fixture();
+    await client.enqueue("out", "x", { dedupeKey: "d" });
+    const lease = await client.acquire("k", long);
+    await client.enqueue("out", "x", { txnId: lease.txnId, dedupeKey: "d" });
+    await other.enqueue("out", "y", { txnId: lease.txnId });
+    await lease.release();
+    expect(warnings).toEqual([]);
+  });
+
+  test("comes after an ack although many other ids have come and gone", async () => {
+    const { client, other, lockd, job, warnings } = fixture();
+    const message = await job();
+    const { txnId = "" } = message;
+    const result = await client.enqueue("out", "x", { txnId });
+    vi.spyOn(lockd.queues, "enqueue").mockResolvedValue(result as never);
+    for (let id = 0; id < 10_001; id += 1) await client.enqueue("out", "y", { txnId: `${id}` });
+    await other.txn.rollback({ txnId });
+    await message.ack();
+    expect(warnings).toEqual([expect.stringContaining("rolled back")]);
+  });
+
   test("spares a lease inside a transaction", async () => {
     const { client, warnings, sent } = fixture();
     await client.transaction(async ({ txnId }) => {

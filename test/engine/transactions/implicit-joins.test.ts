@@ -128,3 +128,41 @@ test("a replay reports the commit that has got ahead of its rollback at the dead
   });
   expect(await other.engine.transactions.replay({ txnId })).toMatchObject({ state: "commit" });
 });
+
+async function plainJob(engine: Engine) {
+  await engine.queues.enqueue({ queue: "in" }, body);
+  const request = { queue: "in", owner, waitSeconds: -1, visibilityTimeoutSeconds: 600 };
+  const [delivery] = await engine.queues.dequeue(request);
+  if (delivery === undefined) throw new Error("no delivery");
+  return delivery;
+}
+
+test("an ack succeeds, and leaves the messages under its id to their database", async () => {
+  const { engine } = testEngine();
+  const delivery = await plainJob(engine);
+  const { txnId } = delivery;
+  await engine.queues.enqueue({ queue: "out", txnId }, body);
+  await engine.transactions.decide({ txnId, state: "pending", decider: "shop" });
+  await expect(engine.queues.ack(delivery)).resolves.toMatchObject({ acked: true });
+  expect(await engine.transactions.explain({ txnId })).toMatchObject({ state: "pending" });
+});
+
+test("a delivery does not keep a message that was sent under another id", async () => {
+  const { engine, clock } = testEngine();
+  await plainJob(engine);
+  const txnId = "000000000000000000v0";
+  await engine.queues.enqueue({ queue: "out", txnId }, body);
+  await clock.advance(60_000);
+  expect(await engine.transactions.replay({ txnId })).toMatchObject({ state: "rollback" });
+});
+
+test("a release with a stale token writes nothing, although a message has joined", async () => {
+  const store = new ScriptedStore();
+  const { engine } = testEngine({ store });
+  const lease = await engine.acquire({ key: "k", owner });
+  await engine.update(lease, body);
+  await engine.queues.enqueue({ queue: "out", txnId: lease.txnId }, body);
+  const before = store.applies;
+  await engine.release({ ...lease, fencingToken: lease.fencingToken + 1 });
+  expect(store.applies).toBe(before);
+});
