@@ -92,12 +92,16 @@ async function runWithFaults(on: Director, losesMajority: boolean): Promise<bool
   return hasLost;
 }
 
+/** A call between servers that the faults have lost holds up the next ones until its timeout. */
+const lostCallMsMax = 11_000;
+
 async function playOut(director: Director, seed: number, play: Play | undefined): Promise<void> {
   const { stage, clients, operator } = director;
   let hasLost = false;
   if (play === undefined) hasLost = await runWithFaults(director, seed % 8 === 7);
   else await play.run(director);
   stage.heal();
+  const quietAtMs = stage.scheduler.now + lostCallMsMax;
   if (play?.settles !== true) {
     for (const server of stage.living) {
       if (!operator.updateJoin(server) && !server.node.process.up) server.node.restart();
@@ -106,7 +110,10 @@ async function playOut(director: Director, seed: number, play: Play | undefined)
   }
   await audit(stage, clients.transfers);
   await probe(stage, clients);
-  if (play === undefined) await survive(director, drawOutage(stage));
+  if (play === undefined) {
+    await director.wait(Math.max(0, quietAtMs - stage.scheduler.now));
+    await survive(director, drawOutage(stage));
+  }
   await closeAll(stage);
 }
 
