@@ -83,3 +83,19 @@ test("a certificate for one namespace commits what has joined its transaction, a
   await lease.release();
   expect(warn.mock.calls).toEqual([[expect.stringContaining("stay staged"), "LockdWarning"]]);
 });
+
+test("a rollback frees an unchanged key beside a message that it may not discard", async () => {
+  const admin = await holderOf({ ALL: "rw" });
+  const user = await holderOf({ narrow: "rw" });
+  const lease = await user.acquire("k", { ...terms, namespace: "narrow" });
+  await admin.enqueue("jobs", "y", { namespace: "wide", txnId: lease.txnId });
+  await lease.release({ rollback: true });
+  expect((await user.describe("k", { namespace: "narrow" })).leaseId).toBeUndefined();
+  expect(await admin.txn.replay(lease.txnId)).toMatchObject({ state: "pending" });
+});
+
+test("a transaction that may not commit its client's own message fails", async () => {
+  const writer = await holderOf({ default: "w" });
+  const run = writer.transaction(({ txnId }) => writer.enqueue("refused", "x", { txnId }));
+  await expect(run).rejects.toThrow(ForbiddenError);
+});

@@ -79,11 +79,12 @@ export class SentMessages {
   }
 
   /** Call after `action`, a release or ack that may not have committed. Never rejects. */
-  async warnIfLeft(txnId: string, action: string): Promise<void> {
+  async warnIfLeft(txnId: string, action: string, { isLikely = false } = {}): Promise<void> {
     const sent = this.#sent.get(txnId);
     if (sent === undefined || this.#held.has(txnId)) return;
     this.forget(txnId);
-    const fate = this.#hasWarned ? undefined : await fateOf(txnId, sent).catch(() => undefined);
+    if (this.#hasWarned) return;
+    const fate = await fateOf(txnId, sent, isLikely).catch(() => undefined);
     if (fate === undefined || this.#hasWarned) return;
     this.#hasWarned = true;
     const text =
@@ -94,14 +95,15 @@ export class SentMessages {
 }
 
 /** Undefined if the messages are committed, or a holder may still commit them. */
-async function fateOf(txnId: string, { client, count }: Sent): Promise<string | undefined> {
+async function fateOf(txnId: string, { client, count }: Sent, isLikely: boolean) {
   const { lockd } = client;
   const call = transportOptions(client, { ...withoutRestartWait, timeoutMs: lookupTimeoutMs });
-  // Unlike the list of participants, this is cheap with any rights.
-  const { state } = await lockd.transactions.replay({ txnId }, call);
+  // With narrow rights the participants are costly, and most calls have committed.
+  const known = isLikely ? undefined : await lockd.transactions.replay({ txnId }, call);
+  if (known?.state === "commit") return undefined;
+  const { state, participants } = await txnWithParticipants(lockd, txnId, call);
   if (state === "commit") return undefined;
   if (state === "rollback") return `transaction ${txnId} had been rolled back`;
-  const { participants } = await txnWithParticipants(lockd, txnId, call);
   const areStaged = participants.every(({ key, now }) => now === "staged" && isQueueKey(key));
   if (!areStaged && participants.length > count) return undefined;
   return `the messages stay staged, and are rolled back unless you commit transaction ${txnId}`;

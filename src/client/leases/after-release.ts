@@ -21,5 +21,5 @@ export function afterRelease(lease: HeldLease, release: Release = {}): Promise<v
   if (lease.dirty) return sent.warnIfLeft(txnId, `the commit of "${key}"`);
   // A plain release after a rollback is the clean-up of the same failure.
   if (hasOtherKeys || !(isOfWork || sent.areStaged(txnId))) return undefined;
-  return sent.warnIfLeft(txnId, `the release of the unchanged key "${key}"`);
+  return sent.warnIfLeft(txnId, `the release of the unchanged key "${key}"`, { isLikely: true });
 }

@@ -171,7 +171,9 @@ function maybeLostError({ info }: HeldLease, cause: LockdApiError): LeaseLostErr
 }
 
 function stagedLostError({ info }: HeldLease, cause: LockdApiError | undefined): LeaseLostError {
-  const gone = `the lease of "${info.key}" was gone before the release, or the store lost writes`;
+  const gone =
+    `the lease of "${info.key}" was gone before the release, its transaction was rolled back, ` +
+    "or the store lost writes";
   const details = { operation: "release", staged: true, cause };
   return new LeaseLostError("lease_required", `${gone}; its staged changes are lost`, details);
 }

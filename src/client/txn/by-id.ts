@@ -9,6 +9,7 @@ import type { DecideRequest, Transactions, TxnResult, TxnState } from "../../api
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { unasked } from "../../ports/clock.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../calls/outcome.ts";
+import { txnWithParticipants } from "../calls/txn-participants.ts";
 import { mayRetry } from "../queue/reconnect.ts";
 import { doublingPauses } from "../retry/backoff.ts";
 import { giveUp, type RetryDecision, retry, retryAfter } from "../retry/retry.ts";
@@ -58,6 +59,25 @@ export async function txnState(
     if (!(error instanceof ForbiddenError)) throw error;
     // A replay needs rights on the transaction's own namespaces only, and does only what is due.
     return (await transactions.replay({ txnId }, call)).state;
+  }
+}
+
+/** As `txnState`, but undefined if the transaction is unknown, or hidden from this certificate. */
+export async function stateIfKnown(
+  lockd: Lockd,
+  txnId: string,
+  call: LockdCall,
+  txnLocal: boolean,
+): Promise<TxnState | undefined> {
+  try {
+    return await txnState(lockd.transactions, txnId, call, txnLocal).catch(async (error) => {
+      // In a cluster, only the overview shows a distributed transaction to narrow rights.
+      if (!(error instanceof ForbiddenError)) throw error;
+      return (await txnWithParticipants(lockd, txnId, call)).state;
+    });
+  } catch (error) {
+    if (error instanceof LockdApiError && [403, 404].includes(error.status)) return undefined;
+    throw error;
   }
 }
 

@@ -48,6 +48,8 @@ export interface StoreParticipants {
   readonly failures?: RecentFailures | undefined;
   /** Undefined in a local transaction, and for an island to which nothing was sent. */
   readonly member: Island | undefined;
+  /** Only others have joined by the id. On an island, their calls have chosen its kind. */
+  readonly hasOthers?: boolean;
   readonly leases: readonly HeldLease[];
   /** Participants besides the leases: messages, and keys whose acquire has an unknown outcome. */
   readonly others: readonly KeyAddress[];
@@ -76,7 +78,8 @@ export function decideLocal(decision: DecisionRequest): Promise<TxnState> {
   const [store] = holdings;
   assert(store !== undefined, "a transaction has a store of its own");
   const expected = state === "commit" ? store.expected : undefined;
-  const request = { txnId, state, txnLocal: true, participants: participantsOf(store), expected };
+  const txnLocal = store.hasOthers === true && store.leases.length === 0 ? undefined : true;
+  const request = { txnId, state, txnLocal, participants: participantsOf(store), expected };
   const { transactions, failures } = store;
   const options = { transactions, failures, clock, request, call, msMax };
   return decideWithRetries({ ...options, isOnlyRequest: true });

@@ -1,6 +1,6 @@
 /** A transaction's keys and messages on one store. */
 
-import { LockdApiError, LockdConfigError, ServerDrainingError } from "../../api/errors.ts";
+import { LockdConfigError, ServerDrainingError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/keys.ts";
 import {
@@ -29,7 +29,7 @@ import { checkNamespace, leaseOptions } from "../leases/with-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { dequeueOptions, queue, queueSignatures } from "../queue/queue-signatures.ts";
 import { failuresOf, givingBack } from "../retry/recent-failures.ts";
-import { txnState } from "./by-id.ts";
+import { stateIfKnown } from "./by-id.ts";
 import { expectedOf, type Island, type StoreParticipants } from "./own-txn.ts";
 import {
   type RunContext,
@@ -138,16 +138,14 @@ export class TransactionPart implements TransactionCalls {
   /** Asks whether others have joined by the id, and sets `hasOthers`. */
   async findOthers(limits: Pick<TransportCall, "leaseLeftMs" | "timeoutMs">): Promise<void> {
     const { txnId, correlationId, distributed } = this.#context;
+    const { lockd } = this.client;
     const call = transportOptions(this.client, { correlationId, ...limits });
-    try {
-      const state = await txnState(this.client.lockd.transactions, txnId, call, !distributed);
-      // The commit must report a rollback, unless the body has asked for that by the id.
-      const isLost = state === "rollback" && sentMessagesOf(this.client.options).isHeld(txnId);
-      this.hasOthers = state === "pending" || isLost;
-    } catch (error) {
-      // A client that may not ask could not decide either.
-      if (!(error instanceof LockdApiError && [403, 404].includes(error.status))) throw error;
-    }
+    const sent = sentMessagesOf(this.client.options);
+    const state = sent.has(txnId)
+      ? "pending"
+      : await stateIfKnown(lockd, txnId, call, !distributed);
+    // The commit must report a rollback, unless the body has asked for that by the id.
+    this.hasOthers = state === "pending" || (state === "rollback" && sent.isHeld(txnId));
     if (this.hasOthers && distributed !== undefined) await this.#admit(call);
   }
 
@@ -181,6 +179,7 @@ export class TransactionPart implements TransactionCalls {
       transactions: this.client.lockd.transactions,
       failures: failuresOf(this.client.lockd),
       member: this.member,
+      hasOthers: this.hasOthers,
       leases: this.leases,
       others: [
         ...[...this.#unconfirmed.values()].flatMap(participantsOf),

@@ -278,7 +278,7 @@ describe("the warning of a message that is left staged", () => {
 
   test("fails no release if the lookup fails", async () => {
     const { client, lockd, warnings } = fixture();
-    vi.spyOn(lockd.transactions, "replay").mockRejectedValue(lostResponse());
+    vi.spyOn(lockd.transactions, "explain").mockRejectedValue(lostResponse());
     const lease = await client.acquire("k", long);
     await client.enqueue("out", "x", { txnId: lease.txnId });
     await lease.release();

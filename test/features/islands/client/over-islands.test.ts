@@ -62,6 +62,13 @@ describe("atomicity", () => {
     expect(await there.client.dequeue("out", owner)).not.toBeNull();
   });
 
+  test("a local transaction commits what has joined it as a distributed one", async () => {
+    const { fixture, here } = await founded();
+    const work = ({ txnId }: Transaction) => here.client.enqueue("out", "1", { txnId });
+    await fixture.run(here.client.transaction(work));
+    expect(await here.client.dequeue("out", owner)).not.toBeNull();
+  });
+
   test("a key that was only read on another island is released", async () => {
     const { fixture, here, there } = await founded();
     const work = async (tx: Transaction) => {
