@@ -62,6 +62,11 @@ export type BatchStep = NamedPrecondition & {
   readonly dependsOn?: NamedPrecondition | undefined;
 } & (Put | { readonly kind: "delete" });
 
+/** True for a step that only requires an object to be absent, and so changes nothing. */
+export function isCondition({ kind, when }: BatchStep): boolean {
+  return kind === "delete" && when.kind === "absent";
+}
+
 interface Put {
   readonly kind: "put";
   readonly bytes: Uint8Array;

@@ -3,13 +3,14 @@
  * any time, so the cache is used only inside a transaction, after `validate` has asked SQLite
  * whether they did. Preconditions are never checked against it.
  */
-import type {
-  ApplyResult,
-  BatchStep,
-  ObjectPage,
-  StoredObject,
-  VersionTag,
-  WriteBatch,
+import {
+  type ApplyResult,
+  type BatchStep,
+  isCondition,
+  type ObjectPage,
+  type StoredObject,
+  type VersionTag,
+  type WriteBatch,
 } from "../../ports/store.ts";
 import type { ReadRows } from "./journal/overlay.ts";
 import type { SqliteRows } from "./sqlite-rows.ts";
@@ -86,6 +87,8 @@ export class CachedRows implements ReadRows {
   }
 
   #rememberStep(step: BatchStep, tag: VersionTag | undefined): void {
+    // Most of these name a transaction, which is never asked for again.
+    if (isCondition(step)) return;
     this.#remember(step.name, step.kind === "put" && tag ? { bytes: step.bytes, tag } : null);
   }
 

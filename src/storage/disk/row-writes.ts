@@ -1,6 +1,7 @@
 /** Writes many rows with few statements, inside the caller's transaction. */
 import {
   type ApplyResult,
+  isCondition,
   lockOutName,
   type VersionTag,
   type WriteBatch,
@@ -25,6 +26,7 @@ export function writeBatches(
     const step = firstFailingStep(batch, (name) => tags.get(name));
     if (step !== -1) return { kind: "conflict", step };
     const newTags = batch.map((one) => {
+      if (isCondition(one)) return undefined;
       const bytes = one.kind === "put" ? one.bytes : undefined;
       const entry = { name: one.name, seq: lastSeq + entries.length + 1, bytes };
       const tag = tagAfter(entry);
