@@ -196,6 +196,10 @@ export class Change<Result> implements View {
   }
 
   #hasUncheckedGuess(writes: readonly Write[] = []): boolean {
+    const [first] = writes;
+    // Most changes have locked only the record that they write.
+    const isOnly = this.#locked.length === 1 && this.#locked[0]?.name === first?.ref.name;
+    if (isOnly && first?.withoutRead === undefined) return false;
     if (!this.#locked.some(({ isGuess }) => isGuess)) return false;
     const checked = new Set(
       writes.map(({ ref, withoutRead }) => withoutRead === undefined && ref.name),
