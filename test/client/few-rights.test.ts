@@ -50,7 +50,7 @@ test("a writer updates a key; a transaction that it may not decide frees its key
   expect(await next.load()).toBe(1);
 });
 
-test("a worker that may only write to the next queue commits its follow-up with the ack", async () => {
+test("a worker that may only write to the next queue commits its follow-up", async () => {
   const admin = await holderOf({ ALL: "rw" });
   const worker = await holderOf({ from: "r", to: "w" });
   await admin.enqueue("jobs", "x", { namespace: "from" });
@@ -72,7 +72,7 @@ test("an ack does not commit a message that its certificate could not have sent"
   await job?.nack();
 });
 
-test("a certificate for one namespace commits what has joined its transaction, and is warned", async () => {
+test("rw on one namespace is enough to commit what has joined, and for a warning", async () => {
   const user = await holderOf({ default: "rw" });
   await user.transaction(({ txnId }) => user.enqueue("joined", "x", { txnId }));
   expect(await Array.fromAsync(user.queues.peek("joined"))).toHaveLength(1);

@@ -28,8 +28,8 @@ async function warnOfStaged({ transactions }: Lockd, delivery: Delivery): Promis
   const recorded = await orUnknown(txnState(transactions, txnId, briefCall));
   if (recorded !== "pending" && recorded !== "rollback") return;
   note(
-    `lockd work: warning: message ${messageId} is acknowledged, but its command has not committed ` +
-      `${changesText(left)}; release each changed key, or use --transaction`,
+    `lockd work: warning: message ${messageId} is acknowledged, but its command has not ` +
+      `committed ${changesText(left)}; release each changed key, or use --transaction`,
   );
 }
 

@@ -53,7 +53,7 @@ export class SentMessages {
     return sent !== undefined && !sent.isDiscarded;
   }
 
-  /** The outer work may catch that failure and return, without knowing that its messages are gone. */
+  /** Nested work has failed. The outer work may catch that, and not know of the rollback. */
   discard(txnId: string): void {
     const sent = this.#sent.get(txnId);
     if (sent !== undefined) this.#sent.set(txnId, { ...sent, isDiscarded: true });

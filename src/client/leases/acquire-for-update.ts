@@ -23,6 +23,7 @@ import {
 } from "../retry/retry.ts";
 import { acquireLease } from "./confirmed-acquire.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
+import { includeSentMessages } from "./lease-messages.ts";
 import type { AcquireRequest, StateSnapshot, UpdateContext, UpdateSession } from "./lease-types.ts";
 import { releaseLease, wasCommitted } from "./release.ts";
 import { type ReleaseOptions, Session } from "./session.ts";
@@ -209,7 +210,7 @@ async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Pr
 async function commit(session: Session, signal: AbortSignal | undefined): Promise<void> {
   const { lease } = session;
   const { clock, closeTimeoutMs, failureRetries, backoff, random } = lease.options;
-  if (!session.isGivenUp) lease.includeSentMessages();
+  if (!session.isGivenUp) includeSentMessages(lease);
   const isUnknown = (error: unknown): boolean => isOutcomeUnknown(error) && lease.dirty;
   // Repeats the commit, not the handler: committing twice is the same as once.
   const policy: RetryPolicy = (error, failures) => {

@@ -20,8 +20,8 @@ import { Snapshot } from "../calls/once-body.ts";
 import { asUnknown, isUnsent, mayHaveTakenEffect, unknownIfAborted } from "../calls/outcome.ts";
 import { dateOf, withoutEmpty } from "../calls/results.ts";
 import { call, callParameter, type Signatures } from "../calls/signatures.ts";
-import { afterRelease } from "./after-release.ts";
 import { type HeldLease, isOwnConflict } from "./held-lease.ts";
+import { afterRelease } from "./lease-messages.ts";
 import type {
   CasOptions,
   KeyDescription,

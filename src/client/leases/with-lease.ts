@@ -22,6 +22,7 @@ import { asUnknown, isUnsent } from "../calls/outcome.ts";
 import { backoffOptions, inNamespace, inTxn, type OptionKinds } from "../calls/signatures.ts";
 import { giveUp, type RetryDecision, retry, retryAtOnce } from "../retry/retry.ts";
 import { acquireLease } from "./confirmed-acquire.ts";
+import { includeSentMessages } from "./lease-messages.ts";
 import type { AcquireRequest, Busy, Holder, LeaseOptions, LeaseSession } from "./lease-types.ts";
 import { Session } from "./session.ts";
 
@@ -249,7 +250,7 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
     },
     commit() {
       if (session.isGivenUp) throw closedError();
-      lease.includeSentMessages();
+      includeSentMessages(lease);
       if (signal === undefined) return session.release();
       const unknown = (reason: unknown): unknown =>
         isUnsent(lease.releasing) && !lease.mayHaveCommitted ? reason : asUnknown(reason);

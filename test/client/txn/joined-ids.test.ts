@@ -1,4 +1,4 @@
-/** What the library adds for messages and keys that join an id. The engine's part is conformance. */
+/** What the library adds to the engine's rules for messages and keys that join an id. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { apiErrorOf } from "../../../src/api/errors.ts";
 import { silentLogger } from "../../../src/client/calls/client-options.ts";
@@ -339,7 +339,7 @@ describe("a transaction that changes nothing itself", () => {
     expect((await client.txn.replay(await run)).state).toBe(call);
   });
 
-  test("asks the store only if its id was read, and decides nothing if none has joined", async () => {
+  test("asks the store only if its id was read, and decides only if it must", async () => {
     const { client, lockd } = fixture();
     const explain = vi.spyOn(lockd.transactions, "explain");
     const decide = vi.spyOn(lockd.transactions, "decide");

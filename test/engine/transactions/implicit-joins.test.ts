@@ -28,7 +28,7 @@ test("a commit by id that names only the state of a job leaves it alone", async 
   expect(await engine.status(state)).toMatchObject({ held: true });
 });
 
-test("after a rollback under a job's id, its state does not keep that id for the next key", async () => {
+test("after a rollback under a stateful job's id, the next key gets a new id", async () => {
   const { engine } = testEngine();
   const { txnId } = await statefulJob(engine);
   const first = await engine.acquire({ key: "a", owner, txnId });
@@ -91,7 +91,7 @@ test("a damaged key does not fail a join after a restart", async () => {
   await expect(engine.acquire({ key: "second", owner, txnId })).resolves.toMatchObject({ txnId });
 });
 
-test("an acquire fails if the store cannot make the first lease part of the transaction", async () => {
+test("an acquire fails if the store cannot make the first lease a participant", async () => {
   const { engine, store } = testEngine();
   const first = await engine.acquire({ key: "first", owner });
   await engine.update(first, body);

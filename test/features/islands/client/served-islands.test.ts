@@ -33,7 +33,7 @@ test("an ordinary certificate commits keys and messages over two islands", async
   expect(await west.dequeue("orders", { owner: "w", waitMs: "none" })).toBeNull();
 });
 
-test("an ordinary certificate in a cluster learns of what it has not committed", async (context) => {
+test("an ordinary certificate learns of what it has not committed", async (context) => {
   const sites = await IslandSites.make(context, { count: 2 });
   await sites.startAll({ "tc-require-spiffe": "true" });
   const { url, ca } = sites.site(0);

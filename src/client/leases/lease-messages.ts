@@ -1,5 +1,17 @@
+/** What the end of a lease means for the messages that its client has sent under its id. */
 import { sentMessagesOf } from "../calls/sent-messages.ts";
 import type { HeldLease } from "./held-lease.ts";
+
+/**
+ * Call when the work under the lease has returned, so that its commit includes the messages. An id
+ * that the caller has named may serve more work, and is not decided for their sake.
+ */
+export function includeSentMessages(lease: HeldLease): void {
+  const { txnId, joined } = lease.info;
+  if (lease.over || joined || !sentMessagesOf(lease.options).areStaged(txnId)) return;
+  lease.commitsMessages = lease.confirmedChanges === 0;
+  lease.dirty = true;
+}
 
 interface Release {
   readonly rollback?: boolean;
@@ -9,7 +21,7 @@ interface Release {
   readonly hasOtherKeys?: boolean;
 }
 
-/** Accounts for the messages that the client has sent under the id of a released lease. */
+/** Forgets the messages, or warns if the release has not committed them. */
 export function afterRelease(lease: HeldLease, release: Release = {}): Promise<void> | undefined {
   const { txnId, key, joined } = lease.info;
   const { rollback, isOfWork, hasOtherKeys } = release;
