@@ -21,7 +21,7 @@ const call = withoutRetries({ timeoutMs: 5_000 });
 
 /**
  * Call after a message was staged, or with the end of a lease that has joined one. It never fails:
- * the command has succeeded, and a missed deadline is reported by the commit.
+ * the command has succeeded, and the message then keeps the deadline that it has.
  */
 export async function keepTxnOpen(
   shell: ShellView,
@@ -52,7 +52,7 @@ async function lastLeaseEnd(shell: ShellView, { lockd, mode }: Connection, txnId
     const held = messages.filter((one) => one.state === "in_flight" && !isHeldUntilDecided(one));
     ends.push(...held.map(({ notVisibleUntilUnix }) => notVisibleUntilUnix));
   }
-  // A server knows the leases of keys under an id, but not those of messages.
+  // A server finds the leases of keys by itself. It lacks a delivery from before its restart.
   if (mode.kind === "server") return Math.max(...ends);
   const leases = unreleasedLeases(shell).filter((one) => one.txnId === txnId);
   for (const { namespace, key, leaseId } of leases.slice(0, shellLeasesMax)) {

@@ -78,7 +78,10 @@ export class SentMessages {
     return this.#held.has(txnId);
   }
 
-  /** Call after `action`, a release or ack that may not have committed. Never rejects. */
+  /**
+   * Call after `action`, a release or ack that may not have committed. Never rejects.
+   * @param isLikely the call has probably left the messages, so no cheaper lookup comes first
+   */
   async warnIfLeft(txnId: string, action: string, { isLikely = false } = {}): Promise<void> {
     const sent = this.#sent.get(txnId);
     if (sent === undefined || this.#held.has(txnId)) return;

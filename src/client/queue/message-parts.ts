@@ -1,3 +1,4 @@
+/** What a message uses of its client, and what it reports back. */
 import type { Delivery, Queues } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";

@@ -166,3 +166,14 @@ test("a release with a stale token writes nothing, although a message has joined
   await engine.release({ ...lease, fencingToken: lease.fencingToken + 1 });
   expect(store.applies).toBe(before);
 });
+
+test("a delivery keeps its etag if the commit of its ack fails", async () => {
+  const { engine, store } = testEngine();
+  await engine.queues.enqueue({ queue: "in" }, body);
+  const [delivery] = await engine.queues.dequeue({ queue: "in", owner, waitSeconds: -1 });
+  if (delivery === undefined) throw new Error("no delivery");
+  await engine.queues.enqueue({ queue: "out", txnId: delivery.txnId }, body);
+  store.scripts.push({ kind: "work" }, { kind: "fail", failure: new StoreFailure("full", "full") });
+  await expect(engine.queues.ack(delivery)).rejects.toMatchObject({ code: "store_full" });
+  await expect(engine.queues.nack(delivery)).resolves.toMatchObject({ requeued: true });
+});
