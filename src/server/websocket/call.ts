@@ -8,8 +8,9 @@ import { printJson } from "../../api/json-text.ts";
 import type { ResponseReader } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
-import { keepsCaseHeader } from "../../api/operations/keys.ts";
+import { keepsCaseHeader, keyCalls } from "../../api/operations/keys.ts";
 import type { AnyOperation } from "../../api/operations/operation.ts";
+import { queueCalls } from "../../api/operations/queues.ts";
 import {
   type MessageContext,
   packetBodyBytesMax,
@@ -33,6 +34,16 @@ export interface CallSession {
   retire(): void;
 }
 
+/** The calls that the engine serves in turn with a key or a message. */
+const waitingCalls: ReadonlySet<object | undefined> = new Set([
+  keyCalls.acquire,
+  keyCalls.awaitSlot,
+  queueCalls.dequeue,
+  queueCalls.dequeueWithState,
+  queueCalls.subscribe,
+  queueCalls.subscribeWithState,
+]);
+
 interface CallDependencies {
   readonly id: number;
   /** Not validated: any field may have any type. */
@@ -55,12 +66,13 @@ interface CallDependencies {
  * - Ended: `session.end` has sent the last packet, which is a result, an error or the bare id.
  *
  * `cancel` may come in any state. It sets `#isCancelled` for good and aborts `signal`, but does not
- * end the call: the engine may still finish, and then its result is sent.
+ * end the call: the engine may still finish, and then its result is sent. `dismiss` is a
+ * cancellation by the server, which the client learns from an error.
  *
  * These always hold:
  *
  * - Every call gets a last packet, even a cancelled one, because the client counts it as open until
- *   then. A cancelled call gets the bare id in place of an error.
+ *   then. A call that its client has cancelled gets the bare id in place of an error.
  * - A call that was cancelled while it waited never reaches the engine.
  * - A stream asks the engine for the next item only when the client has room for it.
  */
@@ -79,6 +91,7 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   #name = "";
   #abort: AbortController | undefined;
   #isCancelled = false;
+  #isDismissed = false;
   /** Items of a stream that the client still has room for. */
   #window: number;
   readonly #wholeWindow: number;
@@ -126,6 +139,16 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
     this.#isCancelled = true;
     this.#abort?.abort(new ClientGone());
     this.#wake?.();
+  }
+
+  get waitsInLine(): boolean {
+    return !this.#isCancelled && waitingCalls.has(this.operation);
+  }
+
+  /** Ends the wait of a silent client. If only its event loop was blocked, it asks again. */
+  dismiss(): void {
+    this.#isDismissed = true;
+    this.cancel();
   }
 
   /** Lets a stream send `count` more items. Also wakes a waiting stream, even for 0. */
@@ -201,6 +224,7 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
     const result = await run(router.lockd, request, this);
     this.result = result;
     if (form.streams) await this.#relay(form.response, result as AsyncIterable<Json>);
+    if (form.streams && this.#isDismissed) throw new ClientGone();
     const last = form.streams ? "" : `,${printJson(writeFields(form.response, result as Json))}`;
     session.end(this.id, `[${this.id}${last}]`);
   }
@@ -240,12 +264,13 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   }
 
   /** Ends the call with the HTTP error body, plus the values of HTTP's status and headers. */
-  fail(error: unknown): void {
+  fail(cause: unknown): void {
     const { session } = this.#deps;
-    if (this.#isCancelled) {
+    if (this.#isCancelled && !this.#isDismissed) {
       session.end(this.id, `[${this.id}]`);
       return;
     }
+    const error = this.#isDismissed && cause instanceof ClientGone ? this.#dismissal() : cause;
     const { status, body } = errorResponse(error);
     this.#status = status;
     // A failure that concerns a message carries that message's correlation id.
@@ -253,6 +278,16 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
     const state = (error instanceof LockdApiError && error.qrfState) || undefined;
     const json = printJson({ ...body, status, correlation_id: cid, qrf_state: state });
     session.end(this.id, `[${this.id},null,${json}]`);
+  }
+
+  /** After `use_http` the library would begin a limited wait for a key anew, and then time out. */
+  #dismissal(): LockdError {
+    const isLimited =
+      this.operation === keyCalls.acquire && Object(this.parsedRequest).blockSeconds > 0;
+    return failure(
+      isLimited ? "waiting" : "use_http",
+      "the server ended the wait, because this client was silent for 30 s",
+    );
   }
 
   #observedRequest({ form: { operation } }: WebSocketRoute): ObservedRequest {

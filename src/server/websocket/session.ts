@@ -19,6 +19,7 @@ import { checkOutline } from "../json-outline.ts";
 import { idleConnectionMs, lingerMs } from "../limits.ts";
 import type { Router } from "../router.ts";
 import { type CallSession, WebSocketCall } from "./call.ts";
+import { silenceCheckMs, silenceCheckOf } from "./client-silence.ts";
 import { webSocketRoutes } from "./routes.ts";
 
 /** With this many bytes unsent, calls and streams pause until the client has read them. */
@@ -70,6 +71,13 @@ class WebSocketSession implements CallSession {
     request.socket.setTimeout(idleConnectionMs).on("timeout", () => {
       if (this.#calls.size === 0) this.retire();
     });
+    const checkSilence = silenceCheckOf({
+      bytesRead: () => request.socket.bytesRead,
+      waits: () => [...this.#calls.values()].filter((call) => call.waitsInLine),
+      ping: () => webSocket.ping(),
+    });
+    const checks = setInterval(checkSilence, silenceCheckMs).unref();
+    webSocket.once("close", () => clearInterval(checks));
     this.#notify({ calls_max: callsMax });
   }
 

@@ -14,6 +14,7 @@ export const librarySources: Sources = {
     "client/transports/http/http-lockd",
     "client/transports/http/call-places",
     "server/server",
+    "server/websocket/client-silence",
   ],
   isCopied: (file) =>
     (/^client\/(client$|jobs\/|leases\/|queue\/|consumers\/|txn\/)/.test(file) &&
@@ -22,7 +23,7 @@ export const librarySources: Sources = {
     /^client\/transports\/http\/(http-(lockd|queues)|remote-call(er)?|outgoing-call)$/.test(file) ||
     file === "client/transports/http/call-places" ||
     /^client\/retry\/(server-policy|restart-wait|failover|recent-failures)$/.test(file) ||
-    file === "server/server" ||
+    /^server\/(server|websocket\/client-silence)$/.test(file) ||
     file === "features/query/client/query-calls",
 };
 
@@ -60,6 +61,8 @@ const batches = "client/queue/batched-enqueues";
 const order = "client/queue/enqueue-order";
 const shared = "client/queue/shared-requests";
 const remoteCall = "client/transports/http/remote-call";
+
+const clientSilence = "server/websocket/client-silence";
 
 const neverLate: Patch = [lateGrants, "clock.monotonicMs() >= (sentAt + sureUntil) / 2", "false"];
 const alwaysSure: Patch = [lateGrants, "clock.monotonicMs() < sureUntil", "true"];
@@ -326,6 +329,30 @@ export const libraryMutants: readonly LibraryMutant[] = [
     property: "progress",
     scenario: "stall",
     patches: [[remoteCall, "isAborted || this.#hasTimedOut", "isAborted"]],
+  },
+  {
+    name: "a server goes on serving a vanished client",
+    property: "progress",
+    scenario: "vanish",
+    patches: [[clientSilence, "wait.dismiss();", "void wait;"]],
+  },
+  {
+    name: "a server notices a vanished client after 45 s",
+    property: "progress",
+    scenario: "vanish",
+    patches: [[clientSilence, "silentChecksMax = 6", "silentChecksMax = 9"]],
+  },
+  {
+    name: "a client that is silent for 20 s loses its place",
+    property: "order",
+    scenario: "vanish",
+    patches: [[clientSilence, "silentChecksMax = 6", "silentChecksMax = 4"]],
+  },
+  {
+    name: "a server does not ping a client that only waits",
+    property: "order",
+    scenario: "vanish",
+    patches: [[clientSilence, "> 0) client.ping();", "> 0) void client;"]],
   },
   {
     name: "a refused enqueue fails its whole batch",

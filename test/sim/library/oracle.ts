@@ -65,7 +65,9 @@ export const situations = [
   ...ways.map((way) => `commits by ${way}` as const),
 ] as const;
 
-export type Situation = (typeof situations)[number];
+export type Situation =
+  | (typeof situations)[number]
+  | `waits of ${"blocked" | "vanished"} programs ended`;
 
 /** One call of the library, or one message of an `enqueueMany`. */
 export interface Call {

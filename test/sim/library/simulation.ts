@@ -5,6 +5,7 @@ import { startConsumers } from "../../../src/client/consumers/consumer-group.ts"
 import { defineQueue } from "../../../src/client/jobs/define-queue.ts";
 import { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
 import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
+import { silenceCheckOf } from "../../../src/server/websocket/client-silence.ts";
 import { Chaos } from "../chaos.ts";
 import { isolate } from "../databases/simulation.ts";
 import { replaced } from "../replaced.ts";
@@ -18,10 +19,11 @@ import { drawPlan, type Plan } from "./plan.ts";
 import { replaceSockets } from "./sockets.ts";
 import { type LibraryCode, Stage, type StageOptions } from "./stage.ts";
 import { playStall } from "./stall.ts";
+import { playVanish } from "./vanish.ts";
 
 export async function productCode(): Promise<LibraryCode> {
   const library = { clientOver, defineQueue, startConsumers, HttpLockd, lanePlaces };
-  return { ...library, ...(await productShutdown()) };
+  return { ...library, silenceCheckOf, ...(await productShutdown()) };
 }
 
 export interface LibraryReport extends Replayed {
@@ -66,7 +68,7 @@ async function applyOutcomes({ nodes, oracle, rng }: Stage): Promise<void> {
   }
 }
 
-const scenarios = { faults: playOut, overlap: playOverlap, stall: playStall };
+const scenarios = { faults: playOut, overlap: playOverlap, stall: playStall, vanish: playVanish };
 
 export type Scenario = keyof typeof scenarios;
 

@@ -31,11 +31,16 @@ export class Sockets {
   readonly url: string;
   /** `cut off`: connections are refused. `standby`: calls are, with `node_passive`. */
   state: "serving" | "cut off" | "standby" = "serving";
+  /** The calls that are open at the server. */
+  readonly served = new Set<ReturnType<typeof serve>>();
+  /** How many packets the server has read. */
+  packetsRead = 0;
   readonly #stage: Stage;
   readonly #program: Program;
   readonly #node: SimNode;
   /** The calls that somebody waits for. */
   readonly #awaited = new Map<WebSocketCall, Connection>();
+  readonly #dismissed = new WeakSet<OutgoingPacket>();
   #onIdle: (() => void) | undefined;
 
   constructor(stage: Stage, program: Program, node: SimNode, port: number) {
@@ -54,6 +59,10 @@ export class Sockets {
       return unsentFault(new Error("the connection was refused"));
     }
     const outcome = await this.#begin(packet, limits).outcome.promise;
+    // The same packet stands in for the request over HTTP with which a dismissed wait goes on.
+    if (outcome === undefined && this.#dismissed.delete(packet)) {
+      return await this.call(packet, limits);
+    }
     // The product would repeat a read over HTTP; here its retry policy decides.
     const cause = new Error("the connection was closed");
     return outcome ?? { kind: "fault", sent: true, reason: "connection", cause };
@@ -123,6 +132,11 @@ export class Sockets {
     let served: ReturnType<typeof serve> | undefined;
     let isDraining = false;
     life.accept(connection, () => served?.addWindow(0));
+    const toServer = (arrive: () => void): void =>
+      connection.toServer(() => {
+        this.packetsRead += 1;
+        arrive();
+      });
     const channel: CallChannel = {
       get isDraining() {
         return isDraining;
@@ -130,15 +144,17 @@ export class Sockets {
       advancedMs: () => Number.NEGATIVE_INFINITY,
       cancel: () => {
         stage.note(`${program.name} cancels #${id}`);
-        connection.toServer(() => served?.cancel());
+        toServer(() => served?.cancel());
         this.#forget(call);
       },
-      grantCredit: (_call, count) => connection.toServer(() => served?.addWindow(count)),
+      grantCredit: (_call, count) => toServer(() => served?.addWindow(count)),
     };
     const call = new WebSocketCall(id, packet, limits, channel);
     const respond = (text: string, isLast: boolean): void => {
       stage.note(`${node.name} responds to #${id}`, text.slice(0, shownMax));
       if (text.includes('"internal_error"')) stage.oracle.crashed(text);
+      if (text.includes('"use_http"')) this.#dismissed.add(packet);
+      if (isLast && served !== undefined) this.served.delete(served);
       const isGrant = name === "acquire" && text.includes('"lease_id"');
       if (isGrant && wasStopping) stage.oracle.count("keys granted during a drain");
       const { announcesDrain } = life;
@@ -162,8 +178,9 @@ export class Sockets {
     this.#awaited.set(call, connection);
     stage.oracle.onRequest(request);
     stage.note(`${program.name} sends #${id} ${name} to ${node.name}`, shown(packet.text));
-    connection.toServer(() => {
+    toServer(() => {
       served = serve({ node, life, isStandby: this.state === "standby" }, request, respond);
+      this.served.add(served);
     });
     program.onStep(name, "call");
     return call;

@@ -6,6 +6,7 @@ import type { lanePlaces } from "../../../src/client/transports/http/call-places
 import type { Connections } from "../../../src/client/transports/http/connections.ts";
 import type { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
+import type { silenceCheckOf } from "../../../src/server/websocket/client-silence.ts";
 import { drawFaults, Faults } from "../faults.ts";
 import { SimNode } from "../node.ts";
 import type { Rng } from "../rng.ts";
@@ -26,6 +27,7 @@ export interface LibraryCode {
   readonly HttpLockd: typeof HttpLockd;
   readonly defineQueue: typeof defineQueue;
   readonly stopServer: StopServer;
+  readonly silenceCheckOf: typeof silenceCheckOf;
   readonly lanePlaces: typeof lanePlaces;
   /** Only for a release, which shares no file with the product. */
   readonly Connections?: typeof Connections;
@@ -35,7 +37,7 @@ export interface StageOptions {
   readonly code: LibraryCode;
   readonly trace: boolean;
   /** `faults` checks safety; the others have no faults but their own. */
-  readonly scenario: "faults" | "overlap" | "stall" | "outage";
+  readonly scenario: "faults" | "overlap" | "stall" | "vanish" | "outage";
 }
 
 export class Stage {
