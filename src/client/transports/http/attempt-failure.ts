@@ -170,7 +170,9 @@ function errorOfFault(
 /** The message of a failure. The AggregateError of a dual-stack connect has none, so unwrap it. */
 function reasonText(cause: unknown): string {
   if (cause instanceof AggregateError && cause.errors.length > 0) {
-    return reasonText(cause.errors.at(-1));
+    // A machine without an IPv6 route always fails at that address, which explains nothing.
+    const tried = cause.errors.findLast((one) => !/ENETUNREACH|EADDRNOTAVAIL/.test(one?.code));
+    return reasonText(tried ?? cause.errors.at(-1));
   }
   return cause instanceof Error && cause.message !== "" ? cause.message : "no reason given";
 }

@@ -6,6 +6,7 @@ import type { Credentials } from "../../../api/credentials.ts";
 import { ownerPath } from "../../../api/endpoints.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { webSocketPath } from "../../../api/websocket/protocol.ts";
+import { connectOptions } from "../../../platform/connect-options.ts";
 import { pause, untilAborted } from "../../../platform/pause.ts";
 import type { AttemptLimits, TransportFault } from "../attempt.ts";
 import { WebSocketTransport } from "../websocket/websocket-transport.ts";
@@ -214,6 +215,7 @@ export class Connections {
     const tls = await this.#tlsTo(endpoint);
     const connect = undici.buildConnector({
       ...tls?.options,
+      ...connectOptions(),
       socketPath: endpoint.socketPath ?? null,
       allowH2: false,
       timeout: this.#connectTimeoutMs,

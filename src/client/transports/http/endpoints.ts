@@ -1,5 +1,6 @@
 /** Parses the addresses of servers. */
 import { LockdConfigError } from "../../../api/errors.ts";
+import { connectOptions } from "../../../platform/connect-options.ts";
 
 /** Port of an endpoint that names none. */
 const endpointPortDefault = 9341;
@@ -128,5 +129,6 @@ export function addressOf({ origin }: Endpoint): {
   const host = hostname.replace(/^\[|\]$/g, "");
   const isName = process.getBuiltinModule("node:net").isIP(host) === 0;
   const portDefault = protocol === "http:" ? 80 : 443;
-  return { host, port: Number(port || portDefault), ...(isName && { servername: host }) };
+  const ofName = isName && { servername: host, ...connectOptions() };
+  return { host, port: Number(port || portDefault), ...ofName };
 }

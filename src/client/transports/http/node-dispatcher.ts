@@ -7,6 +7,7 @@ import { type ClientRequest, Agent as HttpAgent, type IncomingMessage, request }
 import type { Socket } from "node:net";
 import { pipeline } from "node:stream";
 import type { TLSSocket } from "node:tls";
+import { connectOptions } from "../../../platform/connect-options.ts";
 import type { ResponseHeaders } from "../attempt.ts";
 import type { Endpoint } from "./endpoints.ts";
 import type { OutgoingRequest, RequestDispatcher, ResponseHandler } from "./http-transport.ts";
@@ -42,7 +43,12 @@ export class NodeDispatcher implements RequestDispatcher {
     const { tls } = options;
     const secure = options.endpoint.origin.startsWith("https:");
     const AgentClass = secure ? (await import("node:https")).Agent : HttpAgent;
-    const agent = new AgentClass({ ...tls?.options, keepAlive: true, timeout: options.idleMs });
+    const agent = new AgentClass({
+      ...tls?.options,
+      ...connectOptions(),
+      keepAlive: true,
+      timeout: options.idleMs,
+    });
     if (tls !== undefined) {
       const create = agent.createConnection.bind(agent);
       // The agent must get its socket while it connects: Node.js drops one with unread bytes.

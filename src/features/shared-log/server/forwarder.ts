@@ -7,6 +7,7 @@ import type { Socket } from "node:net";
 import { buffer, json } from "node:stream/consumers";
 import { ownerPath, renewalPath } from "../../../api/endpoints.ts";
 import { failure, LockdApiError } from "../../../api/errors.ts";
+import { connectOptions } from "../../../platform/connect-options.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { tlsOptionsOf } from "../../../security/bundle.ts";
 import { serverNameRefusal } from "../../../security/identities.ts";
@@ -235,7 +236,7 @@ export class OwnerForwarder implements ServerForwarder {
 }
 
 function agentFor(material: TlsMaterial | undefined): http.Agent {
-  const options = { keepAlive: true, noDelay: true, timeout: idleMsMax };
+  const options = { keepAlive: true, noDelay: true, timeout: idleMsMax, ...connectOptions() };
   if (material === undefined) return new http.Agent(options);
   // Without a rights file, any server certificate from the trusted CA is accepted.
   const names = serverNamesIn(material.rights);

@@ -5,6 +5,7 @@ import { BlockList, isIPv4 } from "node:net";
 import type { SecureContext } from "node:tls";
 import { HttpProxyAgent } from "http-proxy-agent";
 import { HttpsProxyAgent } from "https-proxy-agent";
+import { connectOptions } from "../../../../platform/connect-options.ts";
 
 type RequestTarget = Pick<URL, "protocol" | "hostname"> & { readonly port?: string | number };
 
@@ -23,7 +24,8 @@ export class BucketAgents {
   readonly #connecting = new Set<AbortController>();
 
   constructor(certificates: { readonly secureContext?: SecureContext } = {}) {
-    this.#options = { keepAlive: true, timeout: idleMsMax, noDelay: true, ...certificates };
+    const pooling = { keepAlive: true, timeout: idleMsMax, noDelay: true };
+    this.#options = { ...pooling, ...connectOptions(), ...certificates };
   }
 
   agentFor({ protocol }: RequestTarget, proxy: URL | undefined): http.Agent {
