@@ -149,6 +149,7 @@ export async function openServer(
     ...retryOptions(input, config),
     logger: { warn: (_, { error }) => note(`warning: the old certificate stays in use: ${error}`) },
     onExpiring: expiryNote(input),
+    onStandby: standbyNote(input),
     traceContext: inheritedTraceContext(process.env),
     shuffle:
       options.shuffle ??
@@ -164,6 +165,17 @@ export function expiryNote(input: ConnectInput): (message: string) => void {
 
 /** Retries are mentioned on stderr once their pauses add up to this. */
 const silentMs = 1_000;
+
+/** Says once why an acquire waits, which a standby that stays one would never end. */
+function standbyNote(input: ConnectInput): HttpLockdOptions["onStandby"] {
+  let isSaid = false;
+  return (refusal, waitedMs) => {
+    if (isSaid || waitedMs < silentMs || isQuiet(input)) return;
+    isSaid = true;
+    const reason = plainText(withoutSecrets(refusal.message));
+    note(`waiting for the owner, because ${refusal.endpoint} is a standby: ${reason}`);
+  };
+}
 
 /** The configured number of retries, if any. @throws UsageError */
 export function retriesOf({ flags }: ConnectInput, config: LoadedConfig): number | undefined {
