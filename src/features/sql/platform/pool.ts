@@ -3,7 +3,9 @@
  * which reads `sslmode` differently, knows one host, and warns when it uses a password file.
  */
 import { EventEmitter } from "node:events";
+import { Socket } from "node:net";
 import type { Client, Pool, PoolConfig } from "pg";
+import { connectOptions } from "../../../platform/connect-options.ts";
 import { Connector } from "./connector.ts";
 
 export interface PoolOptions extends Omit<PoolConfig, "connectionTimeoutMillis"> {
@@ -21,11 +23,19 @@ export async function openPool(text: string, options: PoolOptions = {}): Promise
   const connect = () =>
     connector.connect((config) => {
       if (pool.ending) throw new Error("Connection terminated");
-      return new pg.Client({ ...config, ...overrides });
+      return new pg.Client({ ...config, ...overrides, stream: () => new DatabaseSocket() });
     });
   const Client = new Proxy(pg.Client, { construct: () => deferredClient(connect) });
   const pool: Pool = new pg.Pool({ Client, allowExitOnIdle: true, ...overrides });
   return pool.on("error", () => {});
+}
+
+/** `pg` passes a port and a host, or the path of a socket, and has no way to add options. */
+class DatabaseSocket extends Socket {
+  override connect(port: unknown, host?: unknown): this {
+    if (typeof host !== "string") return super.connect(String(port));
+    return super.connect({ port: Number(port), host, ...connectOptions() });
+  }
 }
 
 /**
