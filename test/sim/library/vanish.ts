@@ -32,10 +32,10 @@ const waits = {
   slot: ({ client }: Program, { name, leaseMs }: Target) =>
     client.withLease(name, () => {}, { ttlMs: leaseMs, slots: 2 }),
   async dequeue({ client, name: owner }: Program, { name, leaseMs }: Target) {
-    await (await client.dequeue(name, { owner, visibilityMs: leaseMs })).ack();
+    await (await client.dequeue(name, { owner, visibilityMs: leaseMs }))?.ack();
   },
   async dequeueWithState({ client, name: owner }: Program, { name, leaseMs }: Target) {
-    await (await client.dequeueWithState(name, { owner, visibilityMs: leaseMs })).ack();
+    await (await client.dequeueWithState(name, { owner, visibilityMs: leaseMs }))?.ack();
   },
 };
 

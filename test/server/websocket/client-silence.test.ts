@@ -1,0 +1,125 @@
+/** What a server does with the calls of a WebSocket client that sends nothing. */
+import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { RawWebSocket } from "../../support/raw-websocket.ts";
+import { startRealServer } from "../../support/real-server.ts";
+import { until } from "../../support/until.ts";
+
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
+  return () => vi.useRealTimers();
+});
+
+const held = { key: "k", owner: "w", ttl_seconds: 600, block_seconds: 0 };
+const empty = { queue: "q", owner: "w", wait_seconds: 0 };
+
+async function served({ autoPong = false } = {}) {
+  const server = await startRealServer({});
+  onTestFinished(() => server.stop());
+  const { lockd } = server;
+  const keys = ["k", "k/1", "k/2"];
+  const [lease] = await Promise.all(
+    keys.map((key) => lockd.acquire({ key, owner: "holder", ttlSeconds: 600 })),
+  );
+  const client = await RawWebSocket.open(server.url, { autoPong });
+  const waiters = async () => (await lockd.status({ key: "k" })).waiters ?? 0;
+  const consumers = async () => (await lockd.queues.stats({ queue: "q" })).waitingConsumers;
+  return { lockd, lease, client, waiters, consumers };
+}
+
+/** The first check finds the client's last bytes, and the others find none. */
+function staySilent(seconds: number): void {
+  vi.advanceTimersByTime(5_000 + seconds * 1_000);
+}
+
+test.each([
+  ["acquire", held, "use_http"],
+  ["acquire", { ...held, block_seconds: 600 }, "waiting"],
+  ["x.await-slot", { key: "k", owner: "w", slots: 2 }, "use_http"],
+  ["queue.dequeue", empty, "use_http"],
+  ["queue.dequeueWithState", empty, "use_http"],
+  ["queue.subscribe", empty, "use_http"],
+  ["queue.subscribeWithState", empty, "use_http"],
+])("after 30 s, %s %j ends with %s", async (name, request, error) => {
+  const { client, waiters, consumers } = await served();
+  client.send([1, name, request]);
+  await client.call("status", { key: "k" });
+  staySilent(25);
+  await client.call("status", { key: "k" });
+  expect(client.of(1)).toEqual([]);
+  staySilent(30);
+  expect(await client.answer(1)).toMatchObject({ error });
+  expect([await waiters(), await consumers()]).toEqual([0, 0]);
+  expect(await client.call("status", { key: "k" })).toMatchObject({ owner: "holder" });
+});
+
+test.each([
+  { prefetch: 1, state: "is full" },
+  { prefetch: 4, state: "has room" },
+])("a subscription that $state ends, and its message stays leased", async ({ prefetch }) => {
+  const { client, lockd, consumers } = await served();
+  await lockd.queues.enqueue({ queue: "q" }, Buffer.from("first"));
+  client.send([1, "queue.subscribe", { ...empty, page_size: prefetch }, { window: prefetch }]);
+  const [delivery] = await until(() => client.of(1)[1] ?? false);
+  staySilent(30);
+  expect(await until(() => client.of(1)[2] ?? false)).toMatchObject([null, { error: "use_http" }]);
+  expect(await consumers()).toBe(0);
+  const { message_id, lease_id, fencing_token, meta_etag } = Object(delivery);
+  const claim = { queue: "q", message_id, lease_id, fencing_token, meta_etag };
+  expect(await client.call("queue.ack", claim)).toMatchObject({ acked: true });
+});
+
+test("a watch and the wait for a job's outcome go on", async () => {
+  const { client, lockd } = await served();
+  const { messageId } = await lockd.queues.enqueue({ queue: "q" }, Buffer.from("x"));
+  client.send(
+    [1, "queue.watch", { queue: "q" }],
+    [2, "queue.outcome", { queue: "q", message_id: messageId, wait_seconds: 30 }],
+    [3, "acquire", held],
+  );
+  await until(() => client.of(1).length === 2);
+  staySilent(60);
+  await client.answer(3);
+  await client.call("status", { key: "k" });
+  expect([client.of(1).length, client.of(2)]).toEqual([2, []]);
+});
+
+test("a client that responds to pings keeps its place, and only a waiter gets them", async () => {
+  const { client, waiters } = await served({ autoPong: true });
+  let pings = 0;
+  client.socket.on("ping", () => (pings += 1));
+  await client.call("status", { key: "k" });
+  staySilent(60);
+  client.send([1, "acquire", held]);
+  await until(async () => (await waiters()) === 1);
+  expect(pings).toBe(0);
+  for (const round of [1, 2, 3]) {
+    staySilent(25);
+    await until(() => pings === round);
+    // The response to this ping shows that the server has read the pong before it.
+    await new Promise((resolve) => client.socket.once("pong", resolve).ping());
+  }
+  expect([client.of(1), await waiters()]).toEqual([[], 1]);
+});
+
+test("a client that reads nothing is silent too, however much is unsent", async () => {
+  const { client, lockd, waiters } = await served();
+  const lease = await lockd.acquire({ key: "large", owner: "w", ttlSeconds: 600 });
+  await lockd.update({ ...lease, release: "commit" }, Buffer.from(`"${"x".repeat(60_000)}"`));
+  client.socket.pause();
+  const reads = Array.from({ length: 500 }, (_, at) => [
+    at + 2,
+    "get",
+    { key: "large", public: true },
+  ]);
+  client.send(...reads, [1, "acquire", held]);
+  await until(async () => (await waiters()) === 1);
+  staySilent(30);
+  await until(async () => (await waiters()) === 0);
+});
+
+test("the checks end with the connection", async () => {
+  const { client } = await served();
+  const timers = vi.getTimerCount();
+  client.socket.terminate();
+  await until(() => vi.getTimerCount() === timers - 1);
+});
