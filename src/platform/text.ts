@@ -1,8 +1,10 @@
 /** Values as they appear in messages: counts, times, shell words, and URLs without secrets. */
+
 import { controlCharacters } from "../api/control-characters.ts";
 import { LockdApiError, LockdError } from "../api/errors.ts";
 import { neverUnix } from "../api/exact-seconds.ts";
 import { isPostgresUrl, shownPostgresUrl } from "./postgres-url.ts";
+import { messageOf } from "./system-errors.ts";
 
 /** Replaces each control character by `?`, for a cell or a field whose width matters. */
 export function plainText(text: string): string {
@@ -69,8 +71,7 @@ export function shellWord(text: string): string {
 /** An error's code, and its message without the code and without secrets. */
 export function describeFailure(error: unknown): { code: string; detail: string } {
   const code = error instanceof LockdError ? error.code : "internal";
-  const message = error instanceof Error ? error.message : String(error);
-  const detail = error instanceof LockdApiError ? error.detail || "no detail" : message;
+  const detail = error instanceof LockdApiError ? error.detail || "no detail" : messageOf(error);
   return { code, detail: withoutSecrets(detail) };
 }
 

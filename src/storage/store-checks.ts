@@ -1,7 +1,9 @@
 /** How a list of checks of a store is run, and the checks that every directory gets. */
+
 import path from "node:path";
 import { mkdir, rm, stat, writeFile } from "../platform/files/mount-files.ts";
 import { unless } from "../platform/files/sqlite-failure.ts";
+import { messageOf } from "../platform/system-errors.ts";
 
 export interface StoreCheck {
   readonly name: string;
@@ -44,10 +46,6 @@ export async function runCheck(name: string, check: Check): Promise<StoreCheck> 
     const fix = error instanceof StoreUnfitError ? { fix: error.fix } : {};
     return { name, ok: false, error: messageOf(error), ...fix };
   }
-}
-
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 /**

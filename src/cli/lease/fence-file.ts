@@ -22,6 +22,7 @@ import { heldByText } from "../../platform/files/lock-holder.ts";
 import { openPrivateLock } from "../../platform/files/private-database.ts";
 import { syncDirectory } from "../../platform/files/replace-file.ts";
 import { codeOf } from "../../platform/files/sqlite-failure.ts";
+import { messageOf } from "../../platform/system-errors.ts";
 import { note } from "../output/output.ts";
 
 const lockWaitMsMax = 10_000;
@@ -108,7 +109,7 @@ export async function checkFence(check: FenceCheck, now: Date): Promise<FenceRes
     }
   } catch (error) {
     if (error instanceof LockdError) throw error;
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     throw failure("fence_unusable", `the fence file of ${check.file}: ${reason}`, { cause: error });
   }
 }

@@ -9,6 +9,7 @@ import { exitCodes } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
 import { printJson, stringEnd } from "../../api/json-text.ts";
 import type { Content } from "../../platform/files/replace-file.ts";
+import { messageOf } from "../../platform/system-errors.ts";
 import { plainText } from "../../platform/text.ts";
 import { exitNow } from "../exit.ts";
 import { asLines } from "./plain-text.ts";
@@ -38,7 +39,7 @@ export function writeOut(content: string | Uint8Array): Promise<void> {
     process.stdout.write(text, (error) => {
       if (error === undefined || error === null || isClosedPipe(error)) resolve();
       else {
-        const detail = `the result could not be written: ${error.message}`;
+        const detail = `the result could not be written: ${messageOf(error)}`;
         reject(failure("output_failed", detail, { cause: error }));
       }
     });

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { messageOf } from "../system-errors.ts";
 import { isWindows } from "../windows.ts";
 import { knownConfigDirectory } from "./home-directory.ts";
 import { withFile } from "./mount-files.ts";
@@ -101,7 +102,8 @@ async function settingsOwner(file: string) {
 
 /** The error for a failed write; it names the requested file, not the temporary one. */
 export function unwritable(file: string, cause: unknown, advice = ""): Error {
-  const { message, syscall } = cause as NodeJS.ErrnoException;
+  const { syscall } = cause as NodeJS.ErrnoException;
+  const message = messageOf(cause);
   // Cut off Node's syscall and path, which may be that of the temporary file.
   const reason = syscall === undefined ? message : message.split(`, ${syscall}`)[0];
   return failure("file_unwritable", `${file} cannot be written: ${reason}${advice}`, { cause });

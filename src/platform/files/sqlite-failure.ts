@@ -1,9 +1,12 @@
 /**
  * Translates SQLite and file system errors into store failures, and retries while SQLite is busy.
  */
-import { closeSync, openSync } from "node:fs";
+import { closeSync, openSync, rmSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure, type StoreFailureKind } from "../../ports/store.ts";
 import { sleep } from "../real-timers.ts";
+import { messageOf, missingCodeOf, quotaText } from "../system-errors.ts";
 import { heldByText } from "./lock-holder.ts";
 
 /** How SQLite's result codes and Node's errno codes begin, by kind. All others are "failed". */
@@ -32,10 +35,28 @@ export function descriptorShortage(): string | undefined {
   }
 }
 
+/** More than SQLite writes at once, since it may have freed some space after its failure. */
+const quotaProbeBytes = 1024 * 1024;
+
+/** True if a quota refuses a new file in the directory. `statfs` does not show most quotas. */
+function isAtQuota(directory: string): boolean {
+  const probe = path.join(directory, `.lockd-quota-${crypto.randomUUID()}`);
+  // Zeros would take no space on a file system that compresses.
+  const filler = process.getBuiltinModule("node:crypto").randomBytes(quotaProbeBytes);
+  try {
+    writeFileSync(probe, filler, { flag: "wx", mode: 0o600 });
+    return false;
+  } catch (error) {
+    return codeOf(error) === "EDQUOT";
+  } finally {
+    orUndefined(() => rmSync(probe));
+  }
+}
+
 /** The error's code text, empty when it has none. */
 export function codeOf(error: unknown): string {
   const code = (error as { code?: unknown } | undefined)?.code;
-  return typeof code === "string" ? code : "";
+  return typeof code === "string" ? (missingCodeOf(error) ?? code) : "";
 }
 
 /** Another connection holds a lock of the database `file`. */
@@ -48,14 +69,20 @@ class DatabaseLocked extends StoreFailure {
   }
 }
 
-/** Converts an SQLite or file system error to a `StoreFailure`; `what` names the file or store. */
-export function storeFailureOf(error: unknown, what: string): StoreFailure {
+/**
+ * Converts an SQLite or file system error to a `StoreFailure`; `what` names the file or store.
+ * @param directory holds SQLite's files; needed unless `what` is one of them
+ */
+export function storeFailureOf(error: unknown, what: string, directory?: string): StoreFailure {
   if (error instanceof StoreFailure) return error;
   const code = codeOf(error);
   const kind = kinds.find(([codes]) => codes.test(code))?.[1] ?? "failed";
-  const reason = error instanceof Error ? error.message : String(error);
+  const reason = messageOf(error);
   // Neither SQLite nor the loader of its native code has a code for why a file did not open.
-  const shortage = /^(SQLITE_CANTOPEN|ERR_DLOPEN_FAILED)/.test(code) && descriptorShortage();
+  let shortage = /^(SQLITE_CANTOPEN|ERR_DLOPEN_FAILED)/.test(code) && descriptorShortage();
+  // SQLite reports only ENOSPC as a full disk, and a quota like a device that has failed.
+  const mayBeQuota = !shortage && /^SQLITE_(CANTOPEN|IOERR_(WRITE|SHM(OPEN|SIZE)))/.test(code);
+  if (mayBeQuota && isAtQuota(directory ?? path.dirname(what))) shortage = quotaText;
   if (shortage)
     return new StoreFailure("full", `${what}: ${shortage}: ${reason}`, { cause: error });
   // better-sqlite3 loads its native code with the first database, and a bundled copy cannot find

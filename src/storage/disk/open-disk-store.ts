@@ -296,7 +296,7 @@ async function recordCreation(directory: string): Promise<void> {
     await syncDirectory(directory);
   } catch (error) {
     // Another process was faster, or the disk is full and the next opener writes it.
-    if (codeOf(error) === "EEXIST" || codeOf(error) === "ENOSPC") return;
+    if (["EEXIST", "ENOSPC", "EDQUOT"].includes(codeOf(error))) return;
     throw storeFailureOf(error, file);
   }
 }

@@ -3,6 +3,7 @@
  * restart. Other programs do not respect it, so the part that a purge needs is held in a file. The
  * file has no content that matters, and any process may shorten it when a write finds no space.
  */
+
 import { randomFillSync } from "node:crypto";
 import {
   closeSync,
@@ -19,6 +20,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { freeBytesMin, hasFreeSpace } from "../../platform/files/file-systems.ts";
 import { inherit } from "../../platform/files/inherited-access.ts";
 import { storeFailureOf } from "../../platform/files/sqlite-failure.ts";
+import { quotaText } from "../../platform/system-errors.ts";
 import { StoreFailure } from "../../ports/store.ts";
 import type { StoreSpace } from "../../ports/store-space.ts";
 
@@ -96,13 +98,15 @@ export function resizeReserve(directory: string, bytes: number): void {
 }
 
 /**
- * If `error` is due to a full disk, frees half of the file; true if the write is worth repeating.
- * Not all of it, because the program that has filled the disk may take whatever is freed.
+ * If `error` is due to a full disk or quota, frees half of the file; true if the write is worth
+ * repeating. Not all of it, because the program that has filled the disk may take what is freed.
  */
 export function releaseReserveAfter(error: unknown, directory: string): boolean {
-  if (storeFailureOf(error, directory).kind !== "full") return false;
+  const { kind, message } = storeFailureOf(error, directory, directory);
+  if (kind !== "full") return false;
   const { freeBytes, heldBytes, reserveBytes } = diskSpaceOf(directory);
-  if (heldBytes === 0 || freeBytes >= reserveBytes / 2) return false;
+  const isShort = freeBytes < reserveBytes / 2 || message.includes(quotaText);
+  if (heldBytes === 0 || !isShort) return false;
   resizeReserve(directory, Math.max(0, Math.min(heldBytes >> 1, heldBytes - heldBytesMin)));
   return diskSpaceOf(directory).heldBytes < heldBytes;
 }

@@ -56,6 +56,26 @@ export class CommitOutcomeUnknown extends Error {
   declare readonly cause: StoreFailure;
 }
 
+/** On a busy server at its quota, about one probe in five finds room. */
+const writeAttemptsMax = 32;
+
+/**
+ * Repeats `change` after a write, never a sync, that has failed with no full quota in sight. Another
+ * thread may have freed the quota since, so only a repetition shows whether the device has failed.
+ */
+function repeatingFailedWrite<T>(change: () => T): T {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return change();
+    } catch (error) {
+      const failure = error instanceof CommitOutcomeUnknown ? error.cause : error;
+      const code =
+        failure instanceof StoreFailure && failure.kind === "failed" && codeOf(failure.cause);
+      if (code !== "SQLITE_IOERR_WRITE" || attempt === writeAttemptsMax) throw error;
+    }
+  }
+}
+
 export class RowsConnection {
   /** @throws StoreFailure "replaced" once the path no longer leads to this database */
   readonly refuseIfReplaced: () => void;
@@ -114,7 +134,7 @@ export class RowsConnection {
    * @throws StoreFailure when nothing is durable, CommitOutcomeUnknown when that is not known
    */
   write<T>(run: () => T, freeBytes: number): T {
-    return this.#changeFiles(freeBytes, () => {
+    const transact = (): T => {
       this.#call(() => this.#connected.statements.begin.run());
       let result: T;
       try {
@@ -128,7 +148,8 @@ export class RowsConnection {
       this.#refuseLostLocks();
       this.#commit();
       return result;
-    });
+    };
+    return this.#changeFiles(freeBytes, () => repeatingFailedWrite(transact));
   }
 
   /** See {@link shrinkDatabase}. @throws StoreFailure */
@@ -146,7 +167,8 @@ export class RowsConnection {
     try {
       this.#inMutex("write", () => {
         this.#requireLocks();
-        this.#connected.db.pragma("wal_checkpoint(PASSIVE)");
+        const checkpoint = () => this.#connected.db.pragma("wal_checkpoint(PASSIVE)");
+        repeatingFailedWrite(() => this.#call(checkpoint));
       });
     } catch (error) {
       const translated = storeFailureOf(error, this.#options.path);
@@ -257,8 +279,8 @@ export class RowsConnection {
       // the shared memory grows after the sync.
       this.#rollBack();
       const translated = storeFailureOf(error, this.#options.path);
-      const isCertain = translated.kind !== "failed" && !codeOf(error).startsWith("SQLITE_IOERR");
-      if (isCertain) throw translated;
+      const isAfterSync = codeOf(error).startsWith("SQLITE_IOERR_SHM");
+      if (translated.kind !== "failed" && !isAfterSync) throw translated;
       releaseReserveAfter(translated, dirname(this.#options.path));
       throw new CommitOutcomeUnknown(translated.message, { cause: translated });
     }

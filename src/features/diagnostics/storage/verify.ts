@@ -1,8 +1,9 @@
 /** `lockd verify store`: runs the checks that suit the kind of store. */
 
+import { messageOf } from "../../../platform/system-errors.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
 import { openPersistentStore, storeEncryption } from "../../../storage/open.ts";
-import { messageOf, runCheck, type StoreCheck } from "../../../storage/store-checks.ts";
+import { runCheck, type StoreCheck } from "../../../storage/store-checks.ts";
 import { locationOf } from "../../../storage/store-location.ts";
 import { storeLabel } from "../../../storage/store-url.ts";
 import { checkCrypto } from "../../encryption/entry.ts";

@@ -241,7 +241,7 @@ function serveFile(
           if (method !== "close") requireFreeSpace(path.join(directory, "index"), indexFreeBytes);
           return await call.apply(writer, given);
         } catch (error) {
-          throw storeFailureOf(error, `the index of ${directory}`);
+          throw storeFailureOf(error, `the index of ${directory}`, directory);
         }
       });
     } finally {

@@ -120,6 +120,7 @@ async function expectRecovered(
 describe.each([
   ["ENOSPC", { kind: "error", error: errnoOf("ENOSPC") }],
   ["ENOSPC after a part of the write", { kind: "error", error: errnoOf("ENOSPC"), length: 100 }],
+  ["EDQUOT after a part of the write", { kind: "error", error: errnoOf("EDQUOT"), length: 100 }],
   ["EIO", { kind: "error", error: errnoOf("EIO") }],
   ["EIO after a part of the write", { kind: "error", error: errnoOf("EIO"), length: 300 }],
   ["EIO after the whole write", { kind: "error", error: errnoOf("EIO"), length: 1e6 }],
@@ -141,6 +142,7 @@ describe.each([
     const seen = [...outcomes].sort();
     if (name.startsWith("EIO")) expect(seen).toEqual(["applied", "failed", "unknown"]);
     else if (name.startsWith("ENOSPC")) expect(seen).toEqual(["applied", "full"]);
+    // A write that meets a quota once is repeated with a part of the reserve.
     else expect(seen).toEqual(["applied"]);
   });
 });
@@ -163,7 +165,7 @@ test("a checkpointed segment whose recycling fails half way is recycled again", 
   expect(closedClean()).toBe(true);
 });
 
-test.for(["EMFILE", "ENFILE", "ENOSPC"])(
+test.for(["EMFILE", "ENFILE", "ENOSPC", "EDQUOT"] as const)(
   "%s that is over when the segment is full fails no write",
   async (code) => {
     const directory = cleanUps.directory("shortage");

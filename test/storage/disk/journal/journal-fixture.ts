@@ -1,7 +1,9 @@
 /** A store in exclusive mode with dependencies of the test's choice. */
+
 import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { constants, tmpdir } from "node:os";
 import path from "node:path";
+import { getSystemErrorName } from "node:util";
 import type { ApplyResult, Store, WriteBatch } from "../../../../src/ports/store.ts";
 import { ContentFiles } from "../../../../src/storage/disk/content-files.ts";
 import type { SegmentCheckpointer } from "../../../../src/storage/disk/journal/checkpointer.ts";
@@ -100,6 +102,9 @@ export function outcomeOf(result: Promise<ApplyResult>): Promise<string> {
   );
 }
 
-export function errnoOf(code: string): NodeJS.ErrnoException {
-  return Object.assign(new Error(`${code} injected`), { code });
+/** An error with the code that Node.js would give it, which is not always the system's name. */
+export function errnoOf(name: keyof typeof constants.errno): NodeJS.ErrnoException {
+  const errno = -constants.errno[name];
+  const code = getSystemErrorName(errno);
+  return Object.assign(new Error(`${code} injected`), { code, errno });
 }

@@ -1,10 +1,10 @@
 /** The checks of `verify store` for a bucket of S3 or a container of Azure. */
 
+import { messageOf } from "../../../../platform/system-errors.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
 import {
   type CheckWarning,
-  messageOf,
   type NamedCheck,
   runChecks,
   type StoreCheck,

@@ -1,6 +1,7 @@
 /** The check `Notifications`: sends one from the store's connection to a listening one. */
 import { randomBytes } from "node:crypto";
-import { type CheckWarning, messageOf } from "../../../../storage/store-checks.ts";
+import { messageOf } from "../../../../platform/system-errors.ts";
+import type { CheckWarning } from "../../../../storage/store-checks.ts";
 import type { Channels, ListenRefusal } from "../log/log-ports.ts";
 import type { LogCheckContext } from "./stored-log.ts";
 

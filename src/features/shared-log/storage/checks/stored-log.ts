@@ -3,10 +3,11 @@
  * owner.
  */
 
+import { messageOf } from "../../../../platform/system-errors.ts";
 import type { PersistentStore } from "../../../../ports/persistent-store.ts";
 import { StoreFailure } from "../../../../ports/store.ts";
 import type { StoreCheck } from "../../../../storage/store-checks.ts";
-import { type CheckWarning, messageOf, StoreUnfitError } from "../../../../storage/store-checks.ts";
+import { type CheckWarning, StoreUnfitError } from "../../../../storage/store-checks.ts";
 import type { LogHandle, LogNode } from "../log/log-handle.ts";
 import type { LogRequests } from "../log/log-requests.ts";
 import { LogStore } from "../log/log-store.ts";

@@ -66,7 +66,7 @@ export class FileCache {
       return this.#use(await createCopy(await slot.newCopy(), position, blocks), slot);
     } catch (error) {
       await slot.empty();
-      throw storeFailureOf(error, slot.directory);
+      throw storeFailureOf(error, slot.directory, slot.directory);
     }
   }
 
