@@ -55,6 +55,8 @@ export type ResolvedSessionOptions = Complete<SessionOptions> &
     readonly isTraced: () => boolean;
     /** Timeout of an automatic release. */
     readonly releaseTimeoutMs: number;
+    /** `closeTimeoutMs` if the program has set it. The default does not end forwarding. */
+    readonly givenCloseTimeoutMs?: number | undefined;
     /**
      * Undefined for the leases of commands, which have no sessions. A client of 0.3.0 lacks it too,
      * and is given one before this copy of the library makes sessions or messages on it.
@@ -77,6 +79,7 @@ export function resolveSessionOptions(
     place: options.place,
     isTraced: options.traceContext === undefined ? usesOpenTelemetry : () => true,
     releaseTimeoutMs: mayWaitForFailover ? failoverReleaseMs : common.closeTimeoutMs,
+    givenCloseTimeoutMs: options.closeTimeoutMs,
     forUpdateTimeoutMs: timeLimit(options, "forUpdateTimeoutMs") ?? forUpdateTimeoutMsDefault,
     namespace: checkedNamespace(options.namespace ?? "default"),
     drainAware: options.drainAware ?? true,

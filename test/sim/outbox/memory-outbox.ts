@@ -126,6 +126,10 @@ export class MemoryOutbox {
     }
   }
 
+  countOwn(forwarder: string): number {
+    return this.waiting.filter(({ id }) => id.startsWith(forwarder)).length;
+  }
+
   groups(): OutboxGroup[] {
     const stateOf = ({ isCopied, error }: StoredRow): OutboxGroup["state"] =>
       isCopied ? "copied" : error === undefined ? "waiting" : "refused";

@@ -40,4 +40,14 @@ export const outboxMutants: readonly OutboxMutant[] = [
     property: "no loss",
     patches: [[forwarder, "!isBadMessage(refusal)", "false"]],
   },
+  {
+    name: "closing gives up while its rows move",
+    property: "close forwards",
+    patches: [[forwarder, "this.#sent.own > before.own", "false"]],
+  },
+  {
+    name: "closing does not report the rows that it cannot count",
+    property: "close reports",
+    patches: [[forwarder, "counted ?? this.#unsent", "counted ?? 0"]],
+  },
 ];

@@ -36,6 +36,10 @@ export class Program {
   readonly process = new SimProcess();
   readonly clock: SimClock;
   readonly forwarder: Forwarder;
+  /** The payloads of the rows that it has written. */
+  readonly marks = new Set<string>();
+  /** Milliseconds that each request to the database takes, beyond the usual. */
+  distanceMs = 0;
   readonly #stage: Stage;
 
   constructor(stage: Stage, name: string, role: Role) {
@@ -60,6 +64,22 @@ export class Program {
     this.forwarder = new stage.code.Forwarder(deps, this.#table());
   }
 
+  /** Closes, and checks that each row that was committed before is sent or reported. */
+  async close({ limitMs = Infinity, mustForward = false } = {}): Promise<void> {
+    const { oracle } = this.#stage;
+    const { table } = this.role;
+    const own = () => table.waiting.filter(({ payload }) => this.marks.has(payloadText(payload)));
+    const committed = new Set(own());
+    const left = await this.forwarder.close(limitMs);
+    this.#stage.note(`${this.name} has closed, and left ${JSON.stringify(left)}`);
+    const staying = own().filter((row) => committed.has(row)).length;
+    const report = `${staying} rows stay, and it reports ${JSON.stringify(left)}`;
+    if (staying > (left?.count ?? 0)) oracle.violate("close reports", this.name, report);
+    if (mustForward && (staying > 0 || left !== undefined))
+      oracle.violate("close forwards", this.name, report);
+    if (/abort/i.test(left?.cause ?? "")) oracle.violate("close's cause", this.name, report);
+  }
+
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => void this.clock.schedule(ms, resolve));
   }
@@ -69,7 +89,9 @@ export class Program {
     const { scheduler, troubles } = this.#stage;
     const { table } = this.role;
     const travel = () =>
-      scheduler.sleep(this.rng.between(0.1, troubles.strikes("sql-slow") ? 8e3 : 2));
+      scheduler.sleep(
+        this.distanceMs / 2 + this.rng.between(0.1, troubles.strikes("sql-slow") ? 8e3 : 2),
+      );
     const lost = () => failure("database_unavailable", `no response to ${text}`);
     const run = (): T => {
       if (scheduler.now < table.downUntilMs) throw lost();
@@ -109,6 +131,7 @@ export class Program {
         return this.sql(text, () => table.finish(forwarder, outcome));
       },
       attend: (stores) => this.sql("attend", () => table.attend(stores)),
+      countOwn: (forwarder) => this.sql("count", () => table.countOwn(forwarder)),
       whyUnreadable: async () => undefined,
       groups: () => this.sql("groups", () => table.groups()),
       takeOver: () => Promise.reject(new TypeError("a forwarder takes no copy over")),

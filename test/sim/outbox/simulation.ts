@@ -81,7 +81,7 @@ async function playOut(stage: Stage): Promise<Record<string, number>> {
   for (const { payload } of tables.flatMap(({ waiting }) => waiting)) {
     oracle.violate("progress", payloadText(payload), "it stays in the outbox");
   }
-  await Promise.all(fleet.programs.map(({ forwarder }) => forwarder.close()));
+  await fleet.finish();
   for (const { name, clock } of fleet.programs) {
     if (clock.timers > 0) oracle.violate("leftovers", name, `${clock.timers} timers after close`);
   }

@@ -56,12 +56,26 @@ export class Fleet {
       if (step === "transact") await this.#transact(program).catch(ignore);
       if (step === "overlap") this.#transact(program).catch(ignore);
       if (step === "settle") forwarder.forwardAll().catch(ignore);
-      if (step === "close") return await forwarder.close().then(() => program.process.kill());
+      if (step === "close") {
+        if (rng.chance(0.5)) await this.#transact(program).catch(ignore);
+        await program.close({ limitMs: rng.pick([Infinity, Infinity, 3, 2_000]) });
+        return program.process.kill();
+      }
       await program.sleep(rng.between(0, rng.pick([10, 500, 6_000])));
     }
   }
 
-  async #transact(program: Program): Promise<void> {
+  /** Without faults: each program commits a batch, perhaps late and from afar, and closes at once. */
+  async finish(): Promise<void> {
+    for (const program of this.programs) {
+      const { rng } = program;
+      await this.#transact(program, rng.pick([1, 20]), rng.pick([0, 0, 70_000]));
+      program.distanceMs = rng.pick([0, 600]);
+      await program.close({ mustForward: true });
+    }
+  }
+
+  async #transact(program: Program, rows?: number, openMs = 0): Promise<void> {
     const { oracle } = this.#stage;
     const { rng, role, process } = program;
     const { table, store, forbidden } = role;
@@ -70,7 +84,7 @@ export class Fleet {
     const rollBack = (): void => table.end(transaction, "rolled back");
     const forget = process.onDeath(rollBack);
     try {
-      for (let left = rng.pick([1, 1, 2, 5]); left > 0; left -= 1) {
+      for (let left = rows ?? rng.pick([1, 1, 2, 5]); left > 0; left -= 1) {
         const isBad = rng.chance(0.04);
         const mark = `${isBad ? badPrefix : ""}m${++this.#marks}`;
         const [namespace, queue] = rng.chance(0.7)
@@ -83,9 +97,11 @@ export class Fleet {
         const place = `${store}/${namespace}/${queue}`;
         const isRefusable = isBad || namespace === forbidden;
         oracle.write({ mark, table, transaction, place, group, dedupeKey, isRefusable }, committed);
+        program.marks.add(mark);
         await program.forwarder.write(transaction, row);
       }
       if (rng.chance(0.1)) await program.sleep(rng.between(0, 2_000));
+      if (openMs > 0) await program.sleep(openMs);
       if (rng.chance(0.15)) return;
       await program.sql("commit", () => table.end(transaction, "committed"));
     } finally {

@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers/promises";
 import { isDecider } from "../../../api/deciders.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { reasonOf } from "../../../api/usage-error.ts";
@@ -8,10 +9,11 @@ import type { QueueCalls } from "../../../client/queue/queue-calls.ts";
 import { runTransaction, transactionParameters } from "../../../client/txn/run-transaction.ts";
 import type { RunOptions } from "../../../client/txn/running-transaction.ts";
 import type { Database } from "../../../client/types.ts";
+import { SystemClock } from "../../../platform/clock.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
 import { DatabaseMessages } from "./message-transactions.ts";
 import { Forwarder } from "./outbox/forwarder.ts";
-import { outboxWarnings } from "./outbox/outbox-advice.ts";
+import { leftRowsWarning, outboxWarnings } from "./outbox/outbox-advice.ts";
 import { outboxEnqueue, rowOf } from "./outbox/outbox-rows.ts";
 import type { OutboxTable, WithOutbox } from "./outbox/outbox-table.ts";
 import { settleOutbox } from "./outbox/settle-outbox.ts";
@@ -74,7 +76,7 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
   /** Undefined for an adapter without an outbox. */
   readonly forwarder: Forwarder | undefined;
   readonly managers = new Set<object>();
-  readonly #unregister: () => void;
+  #closed: Promise<void> | undefined;
 
   constructor(client: QueueCalls, adapter: DatabaseAdapter<Handle>) {
     const { clock, logger } = client.options;
@@ -84,13 +86,14 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     this.recovery = new Recovery({ transactions, clock, logger }, adapter);
     const { outbox }: Partial<WithOutbox> = Object(adapter);
     this.forwarder = outbox && forwarderOf(client, outbox);
-    this.#unregister = client.atClose(() => this.close());
+    client.shared.databases.add(this);
     checkCalls<Database<Handle>>(this, databaseSignatures);
   }
 
   readonly enqueue: Database<Handle>["enqueue"] = async (db, queue, payload, o) => {
     const { client, forwarder } = this;
-    if (this.recovery.isClosed) throw invalidOption("this database was closed");
+    if (this.recovery.isClosed || client.shared.isOver)
+      throw invalidOption("this database was closed");
     if (forwarder === undefined) throw invalidOption("enqueue needs a database of lockd.postgres");
     const { namespace = client.namespace, correlationId = client.correlationId } = o ?? {};
     const row = rowOf(queue, payload, { ...o, namespace, correlationId }, client);
@@ -135,9 +138,21 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     return outbox?.left.length ? { ...result, outbox: { left: outbox.left } } : result;
   }
 
-  async close(): Promise<void> {
-    this.#unregister();
-    await Promise.all([this.recovery.close(), this.forwarder?.close()]);
+  close(): Promise<void> {
+    this.#closed ??= this.#close().finally(() => this.client.shared.databases.delete(this));
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    const { clock, logger, givenCloseTimeoutMs: limitMs } = this.client.options;
+    // A test's clock jumps ahead when its client closes, but the database takes real time.
+    const closing = this.forwarder?.close(limitMs, clock.isManual ? new SystemClock() : clock);
+    const [left] = await Promise.all([closing, this.recovery.close(limitMs)]);
+    if (left === undefined) return;
+    logger.warn("client.outbox.delayed", { count: left.count, error: left.cause });
+    process.emitWarning(leftRowsWarning(left), { type: "LockdWarning", code: "LOCKD_OUTBOX" });
+    // Node.js prints a warning in a later tick, and the program may exit as soon as we return.
+    await setImmediate();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

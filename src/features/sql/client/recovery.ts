@@ -152,9 +152,12 @@ export class Recovery<Handle> {
   }
 
   /** Stops, and deletes the finished rows. Never rejects. */
-  async close(): Promise<void> {
+  async close(limitMs = waitMsMax): Promise<void> {
     this.#closing.abort();
-    await this.#briefly(Promise.all(this.#loops).then(() => this.#deleteRows()));
+    await this.#briefly(
+      Promise.all(this.#loops).then(() => this.#deleteRows()),
+      limitMs,
+    );
   }
 
   async #settleFirst(): Promise<void> {
@@ -368,9 +371,9 @@ export class Recovery<Handle> {
   }
 
   /** Waits a short time for work that goes on by itself afterwards, and logs its failure. */
-  async #briefly(work: Promise<unknown>): Promise<void> {
+  async #briefly(work: Promise<unknown>, limitMs = waitMsMax): Promise<void> {
     const logged = work.catch((error: unknown) => this.#warn(error));
-    await withinGrace(this.clock, logged, AbortSignal.abort(), waitMsMax);
+    await withinGrace(this.clock, logged, AbortSignal.abort(), Math.min(limitMs, waitMsMax));
   }
 
   #warn(error: unknown): void {

@@ -51,7 +51,7 @@ async function startForwarder(context: TestContext, database: TestDatabase) {
   };
   await forwarder.start();
   await until(() => ended() > 0);
-  context.onTestFinished(() => forwarder.close());
+  context.onTestFinished(async () => void (await forwarder.close()));
   return { forwarder, pool, warnings, searches, search };
 }
 

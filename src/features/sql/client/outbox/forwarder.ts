@@ -17,6 +17,7 @@ import type { ClientClock } from "../../../../platform/client-ports.ts";
 import { keepAwake, withinGrace } from "../../../../platform/pause.ts";
 import { describeFailure } from "../../../../platform/text.ts";
 import { pause } from "../../../../ports/clock.ts";
+import type { LeftRows } from "./outbox-advice.ts";
 import { messageOf, type NewRow } from "./outbox-rows.ts";
 import type {
   ClaimedRow,
@@ -44,7 +45,7 @@ const roundMsMin = 20;
 /** Milliseconds that a transaction is given to commit before the first question. */
 const commitMs = 3;
 
-/** Transactions that are older, or beyond this many, are left to the search. */
+/** Transactions that are older are left to the search, and those beyond this many forgotten. */
 const watchedMsMax = 60_000;
 const watchedMax = 1_000;
 
@@ -56,6 +57,9 @@ const retryMs = 1_000;
 
 /** Milliseconds that starting and closing wait for a store or database that does not respond. */
 const waitMsMax = 5_000;
+
+/** Milliseconds that closing then waits to delete the sent rows, and again to count the rest. */
+const tidyMsMax = 1_000;
 
 export interface ForwarderDependencies {
   readonly lockd: Pick<Lockd, "storeId"> & Producer;
@@ -72,17 +76,20 @@ interface Round extends ClaimOutcome {
   readonly failures: unknown[];
 }
 
+/** How many rows the store has taken or refused, by the program that has written them. */
+type SentRows = Record<"own" | "others", number>;
+
 /**
  * `write` works in every state. The loop `#run`, which `start` begins, is in one of these:
  *
- * - Idle: `#watched` is empty. The loop sleeps until the next search, or until `write` wakes it. A
- *   search asks for the store's id again, and gives the queues in `#skipped` another try.
+ * - Idle: `#watched` has no recent transaction. The loop sleeps until the next search, or until
+ *   `write` wakes it. A search asks for the store's id again, and retries the queues in `#skipped`.
  * - Watching: `#watched` has transactions in which this program wrote rows. The loop polls, and
  *   keeps the process alive. A transaction is dropped when it has ended and a claim has left no
- *   rows. One that is too old, or one too many, is dropped too, and a search finds its rows.
+ *   rows. One too many is dropped too, and a search finds its rows.
  * - Outage: the store or the database has failed. The loop tries a search every `retryMs`.
- * - Closing (`#closing`): the loop ends, and `close` forwards once more if rows of this program may
- *   be left. It waits for `waitMsMax` at most.
+ * - Closing (`#closing`): the loop ends, and `close` forwards while rows of this program may be
+ *   left. It gives up after a period of `waitMsMax` in which none of them has moved.
  * - Closed (`#closed`): calls to the store are aborted. The remaining rows wait for another
  *   program.
  *
@@ -101,6 +108,14 @@ export class Forwarder {
   readonly #addresses: readonly string[];
   readonly #name: string;
   #written = 0;
+  /** At most this many rows of this program wait. Some may be rolled back, or sent by others. */
+  #unsent = 0;
+  readonly #sent: SentRows = { own: 0, others: 0 };
+  /** True once `#watched` has lost a transaction that may still be open. */
+  #hasForgotten = false;
+  /** For `close`: what has held up its rows since the last search, and who was called last. */
+  #obstacle: string | undefined;
+  #awaited: "the store" | "the database" = "the database";
   #storeId: string | undefined;
   #identifiedMs = Number.NEGATIVE_INFINITY;
   /** Servers before 0.4.0 know neither store ids nor source ids. */
@@ -112,8 +127,8 @@ export class Forwarder {
   readonly #usedStores = new Set<string>();
   /** The transactions whose rows are awaited, with the time of their last row, oldest first. */
   readonly #watched = new Map<string, number>();
-  /** The queues that have failed since the last search, and must not hold up the others. */
-  readonly #skipped = new Set<string>();
+  /** The queues that have failed since the last search, and why. They must not hold up the rest. */
+  readonly #skipped = new Map<string, string>();
   readonly #logged = new Set<string>();
   readonly #otherStores = new OtherStores();
   #wake = new AbortController();
@@ -137,7 +152,8 @@ export class Forwarder {
 
   /** Learns the store's id if it can, and goes on in the background. Never rejects. */
   async start(): Promise<void> {
-    await this.#briefly(this.#identify().catch(() => {}));
+    const identified = this.#identify().catch(() => {});
+    await withinGrace(this.#deps.clock, identified, AbortSignal.abort(), waitMsMax);
     this.#loop = this.#run();
   }
 
@@ -148,10 +164,11 @@ export class Forwarder {
     this.#written += 1;
     const id = `${this.#name}-${this.#written}`;
     const transaction = await this.table.insert(db, { ...row, id, store });
+    this.#unsent += 1;
     this.#watched.delete(transaction);
     this.#watched.set(transaction, this.#deps.clock.monotonicMs());
     const [oldest = ""] = this.#watched.keys();
-    if (this.#watched.size > watchedMax) this.#watched.delete(oldest);
+    if (this.#watched.size > watchedMax) this.#hasForgotten = this.#watched.delete(oldest);
     if (!this.#wake.signal.aborted) this.#wake.abort();
   }
 
@@ -182,16 +199,62 @@ export class Forwarder {
     this.#deps.logger.warn("client.outbox.stranded_rows", { store, count });
   }
 
-  /** Stops, after a short attempt to forward what this program has written. Never rejects. */
-  async close(): Promise<void> {
+  /**
+   * Stops, after forwarding what this program has committed, for as long as those rows move and at
+   * most for `limitMs`. Resolves with the rows that stay. Never rejects.
+   */
+  async close(limitMs = Infinity, clock = this.#deps.clock): Promise<LeftRows | undefined> {
     this.#closing.abort();
     this.#wake.abort();
-    const last = async (): Promise<void> => {
-      await this.#loop;
-      if (this.#mayHaveOwnRows) for (const error of (await this.forwardAll()).failures) throw error;
-    };
-    await this.#briefly(last().catch((error: unknown) => this.#warn(error)));
+    const within = <T>(ms: number, work: Promise<T>): Promise<T | undefined> =>
+      withinGrace(clock, work, AbortSignal.abort(), ms);
+    const endMs = clock.monotonicMs() + limitMs;
+    const last = this.#forwardOwn();
+    let stall: string | undefined;
+    while (stall === undefined) {
+      const before = { ...this.#sent };
+      const leftMs = endMs - clock.monotonicMs();
+      if (await within(Math.min(leftMs, waitMsMax), last)) break;
+      if (leftMs <= waitMsMax) stall = `closeTimeoutMs ended a call to ${this.#awaited}`;
+      else if (this.#sent.own > before.own) continue;
+      else if (this.#sent.others > before.others) stall = "other programs' messages were ahead";
+      else stall = `${this.#awaited} did not respond in time`;
+    }
+    // The errors that follow the abort are our own doing.
+    const cause = this.#obstacle ?? stall ?? [...this.#skipped.values()][0];
     this.#closed.abort();
+    if (cause === undefined || !this.#needsLastRound) return undefined;
+    const counted =
+      (await within(tidyMsMax, last)) &&
+      (await within(tidyMsMax, this.table.countOwn(this.#name)).catch(() => undefined));
+    const count = counted ?? this.#unsent;
+    return count > 0 ? { count, isExact: counted !== undefined, cause } : undefined;
+  }
+
+  /** Forwards until no row of this program waits, or a whole search has moved none of them. */
+  async #forwardOwn(): Promise<true> {
+    await this.#loop;
+    const isOpen = (): boolean => !this.#closed.signal.aborted;
+    for (let before = Infinity; this.#needsLastRound && this.#unsent < before && isOpen(); ) {
+      before = this.#unsent;
+      try {
+        await this.#beginSearch();
+        for (let canGoOn = true; canGoOn && isOpen(); ) {
+          const { own } = this.#sent;
+          ({ canGoOn } = await this.#round({ ignoresClaims: true }));
+          // The rows of other programs may never end.
+          if (canGoOn && this.#sent.own === own && (await this.table.countOwn(this.#name)) === 0)
+            return true;
+        }
+      } catch (error) {
+        this.#obstacle = describeFailure(error).detail;
+      }
+    }
+    return true;
+  }
+
+  get #needsLastRound(): boolean {
+    return this.#mayHaveOwnRows || this.#unsent > 0;
   }
 
   get #mayHaveOwnRows(): boolean {
@@ -219,7 +282,8 @@ export class Forwarder {
         if (isSearch) searchAtMs = clock.monotonicMs() + searchIntervalMs;
         if (!canGoOn) await this.#waitForWork(startMs, searchAtMs);
       } catch (error) {
-        if (!signal.aborted) this.#warn(error);
+        this.#obstacle = describeFailure(error).detail;
+        this.#warn(error);
         isReachable = false;
         searchAtMs = startMs;
         await pause(clock, retryMs, signal);
@@ -231,12 +295,13 @@ export class Forwarder {
   async #waitForWork(lastRoundMs: number, searchAtMs: number): Promise<void> {
     const { clock } = this.#deps;
     const nowMs = clock.monotonicMs();
-    const newestMs = [...this.#watched.values()].at(-1);
+    const newestMs = [...this.#watched.values()].findLast((ms) => nowMs - ms <= watchedMsMax);
     if (this.#closing.signal.aborted) return;
     this.#wake = new AbortController();
     if (newestMs === undefined)
       await pause(clock, Math.max(0, searchAtMs - nowMs), this.#wake.signal);
-    const awake = this.#watched.size > 0 ? keepAwake(clock) : undefined;
+    const awake =
+      newestMs !== undefined || this.#wake.signal.aborted ? keepAwake(clock) : undefined;
     const pollMs = Math.min((nowMs - (newestMs ?? nowMs)) / pollsPerAge, pollMsMax);
     if (pollMs > roundMsMin) await pause(clock, pollMs, this.#wake.signal);
     const restMs = lastRoundMs + roundMsMin - clock.monotonicMs();
@@ -247,6 +312,7 @@ export class Forwarder {
   async #beginSearch(): Promise<void> {
     await this.#identify();
     this.#skipped.clear();
+    this.#obstacle = undefined;
   }
 
   /** Keeps the programs of other stores from reporting the rows that only wait for this one. */
@@ -258,6 +324,7 @@ export class Forwarder {
   /** Asks which store the client's address leads to now. @throws if it cannot be reached */
   async #identify(): Promise<void> {
     const call = { ...withoutRestartWait, signal: this.#closed.signal, timeoutMs: waitMsMax };
+    this.#awaited = "the store";
     try {
       ({ storeId: this.#storeId } = await this.#deps.lockd.storeId({}, call));
       this.#isOldServer = false;
@@ -265,6 +332,7 @@ export class Forwarder {
       if (!(error instanceof LockdApiError && error.status === 404)) throw error;
       this.#isOldServer = true;
     }
+    this.#awaited = "the database";
     this.#identifiedMs = this.#deps.clock.monotonicMs();
   }
 
@@ -272,14 +340,14 @@ export class Forwarder {
   async #round({ ignoresClaims }: Pick<ClaimRequest, "ignoresClaims">): Promise<Round> {
     const { stores } = this;
     const storeId = this.#storeId;
-    const watched = new Map(this.#watched);
+    const skipped = [...this.#skipped.keys()];
     const { rows, hasMore, ended } = await this.table.claim({
       forwarder: this.#name,
       stores,
       formerStores: [...this.#usedStores].filter((store) => !stores.includes(store)),
-      skipped: [...this.#skipped],
+      skipped,
       ignoresClaims,
-      transactions: [...watched.keys()],
+      transactions: [...this.#watched.keys()],
     });
     const canGoOn = hasMore && rows.length > 0;
     const round: Round = { forwarded: [], refused: [], returned: [], failures: [], canGoOn };
@@ -293,17 +361,23 @@ export class Forwarder {
         throw error;
       }
       const queues = Map.groupBy(rows, ({ namespace, queue }) => `${namespace}/${queue}`);
+      this.#awaited = "the store";
       await Promise.all([...queues].map(([queue, ofQueue]) => this.#send(queue, ofQueue, round)));
+      this.#awaited = "the database";
       await this.table.finish(this.#name, round);
+      const finished = [...round.forwarded, ...round.refused].filter(this.#isOwn);
+      this.#unsent = Math.max(0, this.#unsent - finished.length);
     }
     for (const { id, namespace, queue, error } of round.refused) {
       this.#deps.logger.warn("client.outbox.refused", { id, namespace, queue, error });
     }
-    const oldestMs = this.#deps.clock.monotonicMs() - watchedMsMax;
-    for (const [name, sinceMs] of watched) if (sinceMs < oldestMs) this.#watched.delete(name);
     if (!hasMore) for (const name of ended) this.#watched.delete(name);
+    const hasLeftRows = hasMore || skipped.length + round.returned.length > 0;
+    if (!hasLeftRows && !this.#mayHaveOwnRows && !this.#hasForgotten) this.#unsent = 0;
     return round;
   }
+
+  readonly #isOwn = ({ id }: ClaimedRow): boolean => id.startsWith(this.#name);
 
   /** Sends the rows of one queue in their order, up to the first failure that may pass. */
   async #send(queue: string, rows: readonly ClaimedRow[], round: Round): Promise<void> {
@@ -312,6 +386,7 @@ export class Forwarder {
     const left = new Set(rows);
     const done = (row: ClaimedRow, refusal?: unknown): void => {
       left.delete(row);
+      this.#sent[this.#isOwn(row) ? "own" : "others"] += 1;
       if (refusal === undefined) round.forwarded.push(row);
       else round.refused.push({ ...row, error: describeFailure(refusal).detail });
     };
@@ -331,12 +406,13 @@ export class Forwarder {
         }
       }
     } catch (error) {
-      this.#skipped.add(queue);
+      this.#skipped.set(queue, describeFailure(error).detail);
+      if (rows.some(this.#isOwn)) this.#obstacle = this.#skipped.get(queue);
       // Another program may have the right that this one lacks, but not for this one's own rows.
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
       if (!isForbidden) round.failures.push(error);
       for (const row of left) {
-        if (isForbidden && row.id.startsWith(this.#name)) done(row, error);
+        if (isForbidden && this.#isOwn(row)) done(row, error);
         else round.returned.push(row);
       }
     }
@@ -356,12 +432,9 @@ export class Forwarder {
     }
   }
 
-  async #briefly(work: Promise<unknown>): Promise<void> {
-    await withinGrace(this.#deps.clock, work, AbortSignal.abort(), waitMsMax);
-  }
-
-  /** Logs each event once in an outage. */
+  /** Logs each event once in an outage. `close` reports what fails after it has begun. */
   #warn(error: unknown): void {
+    if (this.#closing.signal.aborted) return;
     const events = ["client.outbox.forwarding_failed"];
     if (this.#mayHaveOwnRows) events.push("client.outbox.delayed");
     for (const event of events.filter((one) => !this.#logged.has(one))) {

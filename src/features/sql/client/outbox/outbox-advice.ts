@@ -21,6 +21,23 @@ export const outboxWarnings: Readonly<Record<string, string>> = {
     `nobody forwards them; \`${settle}\` with this program's store says what to do`,
 };
 
+/** The rows of a program that wait in the outbox when it has closed. */
+export interface LeftRows {
+  readonly count: number;
+  /** False if the database could not count them, so that there may be fewer. */
+  readonly isExact: boolean;
+  readonly cause: string;
+}
+
+export function leftRowsWarning({ count, isExact, cause }: LeftRows): string {
+  const rows = `${isExact ? "" : "up to "}${plural(count, "message")}`;
+  // The error of `pg` reads like an outage.
+  const why = cause.includes("pool after calling end")
+    ? "the pool was ended before close()"
+    : cause;
+  return `close() has left ${rows} in lockd.outbox, for the next program or \`${settle}\`: ${why}`;
+}
+
 /** `ownStore` is the name of the store that the command uses, if the rows are for another one. */
 export function outboxAdvice(group: OutboxGroup, ownStore?: string): OutboxAdvice {
   const { store, state, count, fingerprint, oldest } = group;

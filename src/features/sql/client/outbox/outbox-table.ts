@@ -94,6 +94,8 @@ export interface OutboxTable {
   finish(forwarder: string, outcome: ClaimOutcome): Promise<void>;
   /** Shows, without a claim, that these stores have a forwarder, although it cannot reach them. */
   attend(stores: readonly string[]): Promise<void>;
+  /** The number of committed rows that this forwarder has written, and that wait. */
+  countOwn(forwarder: string): Promise<number>;
   groups(): Promise<readonly OutboxGroup[]>;
   /** Undefined unless the table exists, but `claim` and `groups` may not use it. */
   whyUnreadable(): Promise<string | undefined>;

@@ -172,6 +172,13 @@ export class PostgresOutbox implements OutboxTable {
     }));
   }
 
+  async countOwn(forwarder: string): Promise<number> {
+    const select = `SELECT count(*)::text AS count FROM lockd.outbox WHERE error IS NULL
+      AND fingerprint = ${this.#identity.fingerprint} AND starts_with(id, ${literal(forwarder)})`;
+    const [, [row] = []] = await this.#run([], [select]);
+    return Number(row?.count);
+  }
+
   async takeOver(stores: readonly string[]): Promise<void> {
     if (!(await this.#exists())) return;
     const { fingerprint } = this.#identity;
