@@ -45,13 +45,22 @@ export function preparedError(txn: {
   return failure("txn_prepared", detail);
 }
 
+export function isPostgres(decider: string): boolean {
+  return postgresPattern.test(decider);
+}
+
 /** What ends the transactions of a database that was replaced by a copy. */
 export const takeOverAdvice =
   "only if the original is gone for good, run `lockd txn settle --postgres URL --take-over`";
 
+/** What a program says of a transaction that was prepared for another copy of its database. */
+export const inDoubtWarning =
+  "the transaction stays in doubt, and holds its keys and messages, as after an upgrade or a " +
+  "restore of the database";
+
 /** What ends a prepared transaction that its program has left behind. */
 export function settleAdvice(decider: string): string {
-  return postgresPattern.test(decider)
+  return isPostgres(decider)
     ? "run `lockd txn settle --postgres URL`"
     : "start a program that opens that database";
 }

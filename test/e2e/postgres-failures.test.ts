@@ -78,6 +78,35 @@ test("txn settle needs --take-over where lockd's table was restored", async (con
   expect(await settle("--take-over")).toMatchObject(committed);
 });
 
+test("commands warn of a transaction of a replaced database, and doctor's fix ends it", async (context) => {
+  const shop = await Shop.open(context);
+  await shop.killAtCommit("run k", "insert a", "response");
+  const fixOf = async (...flags: string[]): Promise<string> => {
+    const { checks } = JSON.parse((await shop.run(["doctor", "--json", ...flags])).stdout);
+    expect(checks.filter((check: object) => "database" in check)).toEqual([]);
+    return checks.find(({ name }: { name: string }) => name === "transactions")?.fix ?? "";
+  };
+  const commandsIn = (fix: string) => [...fix.matchAll(/`lockd (.*?)`/g)].map(([, words]) => words);
+  const settle = "txn settle --postgres URL";
+  await until(async () => (await shop.run(["txn", "list", "--in-doubt"])).stdout.includes("DOUBT"));
+  expect(commandsIn(await fixOf("--postgres", shop.db.url))[0]).toBe(settle);
+  await shop.db.query(`ALTER TABLE lockd.identity RENAME TO former;
+    CREATE TABLE lockd.identity AS TABLE lockd.former`);
+  expect(commandsIn(await fixOf())).toEqual([settle, `${settle} --take-over`]);
+  const waiting = [shop.supervise("run k", "true"), shop.supervise("work orders --max 1", "true")];
+  for (const command of waiting) await command.waitForStderr("stays in doubt");
+  const fix = await fixOf("--postgres", shop.db.url);
+  expect(fix).toContain("only if the original is gone for good");
+  const [words = ""] = commandsIn(fix);
+  const settled = await shop.run(words.replace("URL", shop.db.url).split(" "));
+  expect(settled).toMatchObject({ code: 0, stdout: expect.stringContaining("state=commit") });
+  await shop.run(["enqueue", "orders", "a"]);
+  for (const command of waiting) {
+    const { code, stderr } = await command.ended;
+    expect([code, stderr.match(/stays in doubt.*--take-over/g)?.length]).toEqual([0, 1]);
+  }
+});
+
 test("a worker waits for a database that is gone, and counts no failure", async (context) => {
   const server = await PostgresServer.start(context);
   context.onTestFinished(() => server.stop());

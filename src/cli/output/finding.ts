@@ -10,6 +10,8 @@ export interface Finding {
   readonly fix?: string | undefined;
   /** In a check of a version: what the server reports, if anything. */
   readonly version?: string | undefined;
+  /** The database that was checked, or that a transaction waits for. It is not printed. */
+  readonly database?: { readonly decider: string; readonly fingerprint: string | undefined };
 }
 
 export const okFinding = (name: string, text: string): Finding => ({ name, level: "ok", text });

@@ -1,6 +1,7 @@
 /** The database that `--postgres`, its variable or the config file names. */
 
 import type { Pool, PoolClient } from "pg";
+import { inDoubtWarning } from "../../../api/deciders.ts";
 import type { Lockd } from "../../../api/lockd.ts";
 import type { TxnResult } from "../../../api/transactions.ts";
 import { UsageError } from "../../../api/usage-error.ts";
@@ -53,7 +54,7 @@ const warnings: Readonly<Record<string, string>> = {
   "client.database.recovery_failed": "what waits for the database cannot be settled now",
   "client.database.report_failed": "recovery will finish the transaction",
   "client.outbox.forwarding_failed": "the messages in lockd.outbox cannot be forwarded now",
-  "client.database.fingerprint_differs": "the transaction stays in doubt",
+  "client.database.fingerprint_differs": inDoubtWarning,
   "client.database.outcomes_differ": "the database has committed, but the store has rolled back",
 };
 

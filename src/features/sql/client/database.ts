@@ -1,5 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import { isDecider } from "../../../api/deciders.ts";
+import { inDoubtWarning, isDecider } from "../../../api/deciders.ts";
 import { closedError } from "../../../api/transport-call.ts";
 import { reasonOf } from "../../../api/usage-error.ts";
 import { invalidOption } from "../../../client/arguments/argument-checks.ts";
@@ -15,7 +15,7 @@ import { DatabaseMessages } from "./message-transactions.ts";
 import { Forwarder } from "./outbox/forwarder.ts";
 import { leftRowsWarning, outboxWarnings } from "./outbox/outbox-advice.ts";
 import { outboxEnqueue, rowOf } from "./outbox/outbox-rows.ts";
-import type { OutboxTable, WithOutbox } from "./outbox/outbox-table.ts";
+import type { WithOutbox } from "./outbox/outbox-table.ts";
 import { settleOutbox } from "./outbox/settle-outbox.ts";
 import type { DatabaseAdapter, ResourceManager, SettleResult } from "./ports.ts";
 import { isPool, type PostgresPool, type PostgresSource } from "./postgres/driver.ts";
@@ -79,13 +79,13 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
   #closed: Promise<void> | undefined;
 
   constructor(client: QueueCalls, adapter: DatabaseAdapter<Handle>) {
-    const { clock, logger } = client.options;
-    const { transactions } = client.lockd;
+    const { lockd, options } = client;
+    const deps = { clock: options.clock, logger: announcing(options.logger) };
     this.decider = adapter.decider;
     this.client = client;
-    this.recovery = new Recovery({ transactions, clock, logger }, adapter);
+    this.recovery = new Recovery({ ...deps, transactions: lockd.transactions }, adapter);
     const { outbox }: Partial<WithOutbox> = Object(adapter);
-    this.forwarder = outbox && forwarderOf(client, outbox);
+    this.forwarder = outbox && new Forwarder({ ...deps, lockd, place: options.place?.() }, outbox);
     client.shared.databases.add(this);
     checkCalls<Database<Handle>>(this, databaseSignatures);
   }
@@ -160,19 +160,24 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
   }
 }
 
-function forwarderOf({ lockd, options }: QueueCalls, table: OutboxTable): Forwarder {
-  const { clock } = options;
+/** The default logger prints nothing, so the first of each event that needs a person is emitted. */
+function announcing(logger: ClientLogger): Pick<ClientLogger, "warn"> {
   const announced = new Set<string>();
-  // The default logger prints nothing, and these messages would otherwise wait unnoticed.
   const warn: ClientLogger["warn"] = (event, fields) => {
-    options.logger.warn(event, fields);
-    const text = announced.has(event) ? undefined : outboxWarnings[event];
+    logger.warn(event, fields);
+    if (announced.has(event)) return;
     announced.add(event);
-    if (text === undefined) return;
+    const text = outboxWarnings[event];
     const detail = fields?.error as string | undefined;
-    process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_OUTBOX", detail });
+    if (text !== undefined)
+      process.emitWarning(text, { type: "LockdWarning", code: "LOCKD_OUTBOX", detail });
+    if (event === "client.database.fingerprint_differs")
+      process.emitWarning(
+        `${fields?.txn_id}: ${inDoubtWarning}: ${detail?.replace(/^\w*Error: /, "")}`,
+        "LockdWarning",
+      );
   };
-  return new Forwarder({ lockd, place: options.place?.(), clock, logger: { warn } }, table);
+  return { warn };
 }
 
 async function resourceManagerOf(source: object): Promise<ResourceManager<unknown>> {

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import path from "node:path";
 import { promisify } from "node:util";
 import type pg from "pg";
-import { expect, type TestContext, test } from "vitest";
+import { expect, type TestContext, test, vi } from "vitest";
 import { overriding } from "../../../../src/conformance/program.ts";
 import type { DatabaseAdapter } from "../../../../src/features/sql/client/ports.ts";
 import { postgresAdapter } from "../../../../src/features/sql/client/postgres/adapter.ts";
@@ -71,6 +71,7 @@ async function setUp(context: TestContext) {
     shop,
     billing,
     clock,
+    client,
     warnings,
     order,
     mails: async () => (await client.queueStats("mails")).pendingCandidates,
@@ -125,6 +126,22 @@ test("the original leaves a copy's transaction in doubt, and says so once", asyn
   expect(warnings).toEqual(["client.database.fingerprint_differs"]);
   expect((await (await recovery(copy)).settle()).settled).toMatchObject([{ state: "commit" }]);
   expect(await mails()).toBe(1);
+});
+
+test("a program gives one process warning of transactions that stay in doubt", async (context) => {
+  const { shop, orphan, client, clock } = await setUp(context);
+  await orphan(shop);
+  await orphan(shop);
+  const copy = await copyOf(shop);
+  const emitted = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  context.onTestFinished(() => emitted.mockRestore());
+  await clock.advance(9_000);
+  await (await client.postgres(copy.pool())).close();
+  expect(emitted).not.toHaveBeenCalled();
+  await clock.advance(2_000);
+  await (await client.postgres(copy.pool())).close();
+  const text = expect.stringMatching(/stays in doubt.*only if the original is gone.*--take-over/);
+  expect(emitted.mock.calls).toEqual([[text, "LockdWarning"]]);
 });
 
 test("rows that a dump has copied decide only when it takes over", async (context) => {

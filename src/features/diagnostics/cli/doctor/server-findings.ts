@@ -2,7 +2,13 @@
 
 import net from "node:net";
 import path from "node:path";
-import { awaitedDecider, deciderName, settleAdvice } from "../../../../api/deciders.ts";
+import {
+  awaitedDecider,
+  deciderName,
+  isPostgres,
+  settleAdvice,
+  takeOverAdvice,
+} from "../../../../api/deciders.ts";
 import { normalEndpoint } from "../../../../api/endpoints.ts";
 import { errorEntry, exitCodes } from "../../../../api/error-registry.ts";
 import { LockdError } from "../../../../api/errors.ts";
@@ -205,7 +211,10 @@ function preparedFindings(transactions: readonly TxnSummary[]): Finding[] {
       others.length === 0 ? "" : `, as ${plural(others.length, "other does", "others do")}`;
     const text = `${first?.txnId} waits for ${deciderName(decider)} and holds its keys${more}`;
     const lastResort = "if the database is gone for good, lockd txn resolve --force";
-    return warnFinding("transactions", text, `${settleAdvice(decider)}; ${lastResort}`);
+    const ofCopy = isPostgres(decider) ? [`after an upgrade or a restore, ${takeOverAdvice}`] : [];
+    const fix = [settleAdvice(decider), ...ofCopy, lastResort].join("; ");
+    const database = { decider, fingerprint: first?.fingerprint };
+    return { ...warnFinding("transactions", text, fix), database };
   });
 }
 

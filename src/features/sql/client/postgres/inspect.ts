@@ -15,6 +15,7 @@ export interface PostgresFinding {
   readonly level: "ok" | "warn" | "fail";
   readonly text: string;
   readonly fix?: string;
+  readonly database?: { readonly decider: string; readonly fingerprint: string | undefined };
 }
 
 const settle = "lockd txn settle --postgres URL";
@@ -80,8 +81,11 @@ async function schemaFinding(connections: Connections, found: Row): Promise<Post
     return { check, level: "fail", text, fix: `as an administrator: ${setupSql(found)}` };
   }
   const id = tables === "2" ? await idOf(connections) : undefined;
-  const text = id ? `usable, as ${new Identity(found, id).name}` : "created at the first use";
-  return { check, level: "ok", text };
+  if (!id) return { check, level: "ok", text: "created at the first use" };
+  const identity = new Identity(found, id);
+  const [[row] = []] = await connections.alone([identity.select()]);
+  const database = { decider: identity.name, fingerprint: row?.fingerprint ?? undefined };
+  return { check, level: "ok", text: `usable, as ${identity.name}`, database };
 }
 
 async function oldRows(connections: Connections): Promise<PostgresFinding> {
