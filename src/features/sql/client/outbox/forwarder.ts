@@ -110,6 +110,7 @@ export class Forwarder {
   #written = 0;
   /** At most this many rows of this program wait. Some may be rolled back, or sent by others. */
   #unsent = 0;
+  #finishedRounds = 0;
   readonly #sent: SentRows = { own: 0, others: 0 };
   /** True once `#watched` has lost a transaction that may still be open. */
   #hasForgotten = false;
@@ -341,6 +342,7 @@ export class Forwarder {
     const { stores } = this;
     const storeId = this.#storeId;
     const skipped = [...this.#skipped.keys()];
+    const finishedBefore = this.#finishedRounds;
     const { rows, hasMore, ended } = await this.table.claim({
       forwarder: this.#name,
       stores,
@@ -366,7 +368,10 @@ export class Forwarder {
       this.#awaited = "the database";
       await this.table.finish(this.#name, round);
       const finished = [...round.forwarded, ...round.refused].filter(this.#isOwn);
-      this.#unsent = Math.max(0, this.#unsent - finished.length);
+      // A round of `forwardAll` may overlap with one of the loop, and have the same rows.
+      if (this.#finishedRounds === finishedBefore)
+        this.#unsent = Math.max(0, this.#unsent - finished.length);
+      this.#finishedRounds += 1;
     }
     for (const { id, namespace, queue, error } of round.refused) {
       this.#deps.logger.warn("client.outbox.refused", { id, namespace, queue, error });
