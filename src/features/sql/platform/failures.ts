@@ -10,6 +10,8 @@ interface DriverError {
   readonly severity?: string;
   /** The function or trigger in which the server raised the error. */
   readonly where?: string;
+  /** The function of the server's own source. The errors of a pooler have none. */
+  readonly routine?: string;
   readonly cause?: unknown;
   readonly errors?: readonly unknown[];
   /** Sequelize's. */
@@ -92,9 +94,10 @@ export function isFailedHandshake(error: unknown): boolean {
 
 const fixes: readonly (readonly [RegExp, string])[] = [
   [
-    /^28P01|^(08P01|NO_CODE) .*(authentication failed|password)/,
+    /^28P01|^(08P01|XX000|NO_CODE) .*(authentication failed|password)/,
     "check the user, and the password in PGPASSWORD, ~/.pgpass (mode 0600) or the URL",
   ],
+  [/^XX000 .*\b(user|role|endpoint)\b.* not (found|exist|be found)/i, "check the user and host"],
   [/^28/, "check the user, sslmode, and the server's pg_hba.conf"],
   [/^3D000|^08P01 no such database/, "create the database, or correct its name"],
   [/^42501/, "grant that right, or connect as a role that has it"],
@@ -115,7 +118,7 @@ const fixes: readonly (readonly [RegExp, string])[] = [
 const passingStates = /^(53|57|58|40|55P03)/;
 
 export function diagnose(error: unknown): Diagnosis {
-  const { code = "", message = "" } = innermost(error);
+  const { code = "", message = "", routine } = innermost(error);
   const state = sqlState(error);
   const cause = withoutSecrets(message.trim().replace(/\s+/g, " ") || code);
   const [, fix] = fixes.find(([pattern]) => pattern.test(signatureOf(error))) ?? [];
@@ -127,7 +130,10 @@ export function diagnose(error: unknown): Diagnosis {
     const text = `PostgreSQL cannot be reached: ${cause}; check that it runs, and its address`;
     return { kind: "unavailable", text };
   }
-  const kind = passingStates.test(state) || isConnectionLost(error) ? "unavailable" : "other";
+  // The poolers of Supabase and Neon send the state of an internal error for each of their own.
+  const isOfPooler = state === "XX000" && routine === undefined;
+  const mayPass = isOfPooler || passingStates.test(state) || isConnectionLost(error);
+  const kind = mayPass ? "unavailable" : "other";
   return { kind, text: `PostgreSQL: ${cause} (SQLSTATE ${state})` };
 }
 

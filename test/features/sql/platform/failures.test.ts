@@ -1,6 +1,10 @@
 /** Errors of ORMs that postgres-drivers.test.ts does not provoke. */
 import { expect, test } from "vitest";
-import { isConnectionLost, sqlState } from "../../../../src/features/sql/platform/failures.ts";
+import {
+  diagnose,
+  isConnectionLost,
+  sqlState,
+} from "../../../../src/features/sql/platform/failures.ts";
 
 test.each([
   ["Knex", "select 1 - Connection terminated unexpectedly"],
@@ -20,4 +24,20 @@ test("whatever a handler throws can be examined", () => {
   for (const error of [Symbol("s"), { message: null }, { message: 5 }, angry]) {
     expect(isConnectionLost(error)).toBe(false);
   }
+});
+
+test.each([
+  ["Max client connections reached", "unavailable"],
+  ["Unable to check out process from the pool due to timeout", "unavailable"],
+  ["Couldn't connect to compute node", "unavailable"],
+  ["Tenant or user not found", "unusable"],
+  ["(ENOTFOUND) tenant/user postgres.abc not found", "unusable"],
+  ["password authentication failed for user 'app'", "unusable"],
+])("a pooler's XX000 with %j is %s", (message, kind) => {
+  expect(diagnose({ severity: "FATAL", code: "XX000", message }).kind).toBe(kind);
+});
+
+test("an internal error of the server itself is no outage", () => {
+  const error = { severity: "ERROR", code: "XX000", message: "cache lookup failed", routine: "f" };
+  expect(diagnose(error).kind).toBe("other");
 });

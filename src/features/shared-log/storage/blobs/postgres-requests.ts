@@ -27,8 +27,8 @@ const noTable = "42P01";
 const noKey = "42P10";
 export const denied = "42501";
 const wrongPassword = "28P01";
-/** too_many_connections and cannot_connect_now. */
-const busy = /^(53300|57P03)$/;
+/** too_many_connections, cannot_connect_now, and what a pooler sends for both. */
+const busy = /^(53300|57P03|XX000)$/;
 const failureOfState: Readonly<Record<string, readonly [StoreFailureKind, fix: string]>> = {
   [noTable]: ["failed", "the table was dropped while it was in use; restore it"],
   "42703": ["failed", "the table `store` is not lockd's; name another schema with ?schema="],
@@ -170,7 +170,8 @@ export class PostgresRequests {
     } catch (error) {
       signal?.throwIfAborted();
       const { kind, message } = failureOf(error);
-      const retryAfterMs = busy.test(sqlState(error) ?? "") ? 0 : undefined;
+      const retryAfterMs =
+        kind === "unavailable" && busy.test(sqlState(error) ?? "") ? 0 : undefined;
       const text = `cannot ${verb} ${this.#label}: ${message}`;
       const options = { retryAfterMs, refusesCredentials: sqlState(error) === wrongPassword };
       throw new StoreFailure(mayHaveWritten ? "unavailable" : kind, text, options);

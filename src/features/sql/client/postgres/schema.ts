@@ -213,7 +213,9 @@ export class Identity {
 
   /** Like `fail` for the end of a transaction, where the program's own errors may surface. */
   readonly failAtEnd = (error: unknown): never => {
-    const isOfSql = diagnose(error).kind === "other" && !lacksTable(error);
+    // A deferred trigger may raise XX000, and some drivers drop what tells that from a pooler's.
+    const isInternal = sqlState(error) === "XX000";
+    const isOfSql = isInternal || (diagnose(error).kind === "other" && !lacksTable(error));
     if (isOfSql || isConflict(error) || innermost(error).where !== undefined) throw error;
     return this.fail(error);
   };

@@ -1,0 +1,54 @@
+/** Commands and programs behind the poolers of hosted services. */
+import { writeFileSync } from "node:fs";
+import path from "node:path";
+import { expect, test } from "vitest";
+import { openLockd } from "../../src/index.ts";
+import { PostgresGate } from "../support/postgres-gate.ts";
+import { until } from "../support/until.ts";
+import { Shop } from "./shop.ts";
+
+const full = "Max client connections reached";
+
+test("a worker pauses while the pooler is full, and then does its job", async (context) => {
+  const shop = await Shop.open(context);
+  const { gate, database } = await PostgresGate.before(context, shop.db);
+  await shop.run(["enqueue", "orders", "--data=tea"]);
+  const script = 'await_file go; insert "$(cat):$LOCKD_QUEUE_FAILURE_ATTEMPTS"';
+  const worker = shop.supervise("work orders", script, database.bareUrl);
+  await shop.reached("go");
+  gate.refusal = full;
+  writeFileSync(path.join(shop.directory, "go"), "");
+  await until(() => gate.refusals >= 3 || worker.child.exitCode !== null);
+  gate.refusal = undefined;
+  await until(async () => worker.child.exitCode !== null || (await shop.orders()).length > 0);
+  expect(await shop.orders()).toEqual(["tea:0"]);
+});
+
+test("the pooler's unknown user is a usage error, and its outage is none", async (context) => {
+  const shop = await Shop.open(context);
+  const { gate, database } = await PostgresGate.before(context, shop.db);
+  const exitCode = async () => (await shop.supervise("run k", "true", database.bareUrl).ended).code;
+  gate.refusal = "Tenant or user not found";
+  expect(await exitCode()).toBe(2);
+  gate.refusal = full;
+  expect(await exitCode()).toBe(8);
+});
+
+test("a store opens although a full pooler refuses its first three requests", async (context) => {
+  const shop = await Shop.open(context);
+  const { gate, database } = await PostgresGate.before(context, shop.db);
+  gate.refusal = full;
+  void until(() => gate.refusals >= 4).then(() => {
+    gate.refusal = undefined;
+  });
+  await using lockd = await openLockd({ store: database.url });
+  await using lease = await lockd.acquire("k");
+  expect(lease.fencingToken).toBe(1);
+});
+
+test("the program's own XX000 stays its failure", async (context) => {
+  const shop = await Shop.open(context);
+  const raise = "DO 'BEGIN RAISE internal_error; END'";
+  const { stderr } = await shop.supervise("run k", `lockd sql "${raise}"`).ended;
+  expect(stderr).toMatch(/sql_failed: .*XX000/);
+});
