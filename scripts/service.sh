@@ -27,6 +27,7 @@
 # of both is lockd-test-secret. POSTGRES_SETTINGS="NAME=VALUE ..." changes the stock settings. With
 # POSTGRES_PRIMARY=PORT it is a read-only standby of that one; PgBouncer pools that one in
 # transaction mode. With --tied, the input line `kill` crashes PostgreSQL, and `start` restarts it.
+# POOLER_IGNORES lists the start-up parameters that PgBouncer ignores instead of refusing them.
 # POSTGRES_BIN names the folder with the programs of another version of PostgreSQL.
 set -euo pipefail
 
@@ -352,7 +353,8 @@ run_pgbouncer() {
   echo "\"app\" \"$PGPASSWORD\"" | "${owner[@]}" tee users >/dev/null
   printf '%s\n' "[databases]" "*=host=127.0.0.1 port=${POSTGRES_PRIMARY:?}" "[pgbouncer]" \
     listen_addr=127.0.0.1 "listen_port=$port" unix_socket_dir= pool_mode=transaction \
-    auth_type=scram-sha-256 auth_file=users | "${owner[@]}" tee pgbouncer.ini >/dev/null
+    auth_type=scram-sha-256 auth_file=users "ignore_startup_parameters=${POOLER_IGNORES:-}" |
+    "${owner[@]}" tee pgbouncer.ini >/dev/null
   spawn "${owner[@]}" pgbouncer pgbouncer.ini
   await listens
   echo "postgres://app:$PGPASSWORD@127.0.0.1:$port/app"

@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { openLockd } from "../../src/index.ts";
+import { sharedPostgres } from "../support/postgres.ts";
 import { PostgresGate } from "../support/postgres-gate.ts";
 import { until } from "../support/until.ts";
 import { Shop } from "./shop.ts";
@@ -51,4 +52,29 @@ test("the program's own XX000 stays its failure", async (context) => {
   const raise = "DO 'BEGIN RAISE internal_error; END'";
   const { stderr } = await shop.supervise("run k", `lockd sql "${raise}"`).ended;
   expect(stderr).toMatch(/sql_failed: .*XX000/);
+});
+
+test("the URL's schema holds behind a pooler that ignores options", async (context) => {
+  const shop = await Shop.open(context);
+  const pooler = await (await sharedPostgres(context)).pooler(context, { ignores: "options" });
+  context.onTestFinished(() => pooler.stop());
+  const table = `"My, 'shop'".orders`;
+  await shop.db.query(`CREATE SCHEMA "My, 'shop'"; CREATE TABLE ${table} (name text)`);
+  const { bareUrl } = shop.db.at(pooler.port);
+  await shop.supervise("run k", "insert staged", `${bareUrl}?schema=My,%20'shop'`).ended;
+  // The pooler gives this run the same session, in which the path must not have stayed.
+  await shop.supervise("run k", "insert public", bareUrl).ended;
+  expect(await shop.db.query(`TABLE ${table}`)).toEqual([{ name: "staged" }]);
+  expect(await shop.orders()).toEqual(["public"]);
+});
+
+test("the schema outlasts a RESET, and yields to a path in the options", async (context) => {
+  const shop = await Shop.open(context);
+  await shop.db.query("CREATE SCHEMA staging; CREATE SCHEMA own");
+  const url = `${shop.db.bareUrl}?schema=staging`;
+  const show = "lockd sql 'SELECT current_schema()'";
+  const reset = shop.supervise("run a", `lockd sql 'RESET search_path'; ${show}`, url);
+  const own = shop.supervise("run b", show, `${url}&options=-c%20search_path%3Down`);
+  expect((await reset.ended).stdout).toContain('"staging"');
+  expect((await own.ended).stdout).toContain('"own"');
 });

@@ -125,16 +125,20 @@ export class PostgresServer {
   }
 
   /** A PgBouncer in transaction mode before this server, for the role `app`. */
-  pooler(context = neverSkips): Promise<PostgresServer> {
-    return this.#beside("pgbouncer", context);
+  pooler(context = neverSkips, { ignores = "" } = {}): Promise<PostgresServer> {
+    return this.#beside("pgbouncer", context, { POOLER_IGNORES: ignores });
   }
 
   stop(): Promise<void> {
     return this.#service.stop();
   }
 
-  async #beside(name: "postgres" | "pgbouncer", context: Skips): Promise<PostgresServer> {
-    const env = { POSTGRES_PRIMARY: String(this.port) };
+  async #beside(
+    name: "postgres" | "pgbouncer",
+    context: Skips,
+    more = {},
+  ): Promise<PostgresServer> {
+    const env = { POSTGRES_PRIMARY: String(this.port), ...more };
     return new PostgresServer(await startService(name, context, env));
   }
 }

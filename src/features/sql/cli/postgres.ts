@@ -46,6 +46,16 @@ export async function poolOf({ url, source }: NamedDatabase, transactions = 0): 
   });
 }
 
+/** The schema that each transaction sets again. A `search_path` in the user's own options wins. */
+async function schemaOf({ url, source }: NamedDatabase): Promise<string | undefined> {
+  const { parsePostgresUrl } = await import("../../../platform/postgres-url.ts");
+  const { searchParams } = parsePostgresUrl(url, source);
+  const options = searchParams.get("options") || process.env.PGOPTIONS || "";
+  return /(-c\s*|--)search[_-]path=/i.test(options)
+    ? undefined
+    : searchParams.get("schema") || undefined;
+}
+
 /** Recovery settles, deletes rows and looks for left-over ones at the same time. */
 const recoveryConnections = 3;
 
@@ -88,7 +98,7 @@ export async function withRecovery<T>(
   };
   const deps = { clock: new SystemClock(), logger: { warn }, onSettled };
   const pool = await poolOf(database, transactions);
-  const adapter = await postgresAdapter(pool);
+  const adapter = await postgresAdapter(pool, { schema: await schemaOf(database) });
   const place = mode.kind === "inline" ? { store: mode.storeUrl } : { endpoints: mode.endpoints };
   const pooler = await import("../client/postgres/pooler.ts");
   if (transactions && (await pooler.sharesPooler(pool, place))) say(pooler.sharedPoolerWarning);

@@ -41,6 +41,8 @@ export interface PostgresOptions {
   readonly idleMs?: number | undefined;
   /** Called if a driver's `transaction` rejects although the transaction is committed. */
   readonly onLateFailure?: ((error: unknown) => void) | undefined;
+  /** Where the program's statements look for a table first. */
+  readonly schema?: string | undefined;
 }
 
 const rowsPerPage = 1000;
@@ -60,12 +62,12 @@ export function postgresAdapter(
 ): Promise<DatabaseAdapter<unknown> & WithOutbox>;
 export async function postgresAdapter(
   source: PostgresSource,
-  { timeoutMs = responseMsMax, idleMs = 30_000, onLateFailure }: PostgresOptions = {},
+  { timeoutMs = responseMsMax, idleMs = 30_000, onLateFailure, schema }: PostgresOptions = {},
 ): Promise<DatabaseAdapter<unknown> & WithOutbox> {
   const connections = connectionsOf(source, timeoutMs, onLateFailure);
   try {
     const identity = await openSchema(connections);
-    const adapter = new PostgresAdapter(connections, identity, { timeoutMs, idleMs });
+    const adapter = new PostgresAdapter(connections, identity, { timeoutMs, idleMs }, schema);
     if (!isPool(source)) await adapter.probe();
     const outbox = new PostgresOutbox(source, connections, identity);
     await outbox.open();
@@ -85,11 +87,14 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
   readonly #timeoutMs: number;
   /** Columns that set up a transaction which writes outcome rows. */
   readonly #settings: string;
+  /** Set in each transaction, because a pooler may ignore the options of a login. */
+  readonly #searchPath: readonly string[];
 
   constructor(
     connections: Connections,
     identity: Identity,
     limits: { timeoutMs: number; idleMs: number },
+    schema = "public",
   ) {
     this.decider = identity.name;
     this.lockWaits = lockWaitsOf(connections, identity);
@@ -98,11 +103,14 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     this.#timeoutMs = limits.timeoutMs;
     const idle = `set_config('idle_in_transaction_session_timeout', '${limits.idleMs}', true)`;
     this.#settings = `${synchronous}, ${idle} AS idle`;
+    this.#searchPath =
+      schema === "public" ? [] : [`SET LOCAL search_path = ${literal(schema)}, public`];
   }
 
   async begin(txnId?: string): Promise<DecidingTransaction<unknown>> {
     const identity = this.#identity;
-    const connection = await this.#connections.begin(naming(identity, txnId)).catch(identity.fail);
+    const first = [...this.#searchPath, ...naming(identity, txnId)];
+    const connection = await this.#connections.begin(first).catch(identity.fail);
     let written: string | undefined;
     let inserted: Row = {};
     return {
