@@ -87,6 +87,12 @@ export function isDurableWithoutFsync(url: string): boolean {
   return parsed(url)?.searchParams.get("durable_without_fsync") === "true";
 }
 
+/** The `connect_timeout` of the URL or the environment; 0 without one. It fits into a timer. */
+export function connectTimeoutMsOf(url: string, env: NodeJS.ProcessEnv = process.env): number {
+  const seconds = parsed(url)?.searchParams.get("connect_timeout") || env.PGCONNECT_TIMEOUT;
+  return Math.min(1000 * Number(seconds) || 0, 2 ** 30);
+}
+
 /** The URL without its password, for which the environment may stand in. Unchanged without one. */
 export function shownPostgresUrl(text: string): string {
   const url = parsed(text);

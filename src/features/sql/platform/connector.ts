@@ -16,7 +16,7 @@ type NewClient = (config: ClientConfig) => Client;
 
 /**
  * How long a host of a list may be silent before the next one is tried. `connect_timeout` is too
- * long for that: a command gives its store 10 s in all.
+ * long for that: a command gives its store only that time in all.
  */
 const firstTryMs = 2_000;
 

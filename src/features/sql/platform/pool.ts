@@ -1,5 +1,5 @@
 /**
- * A `pg` pool for a URL, with the defaults and variables of `psql`. The URL is not handed to `pg`,
+ * A `pg` pool for a URL, with the defaults and variables of `psql`. The URL is not parsed by `pg`,
  * which reads `sslmode` differently, knows one host, and warns when it uses a password file.
  */
 import { EventEmitter } from "node:events";
@@ -26,7 +26,13 @@ export async function openPool(text: string, options: PoolOptions = {}): Promise
       return new pg.Client({ ...config, ...overrides, stream: () => new DatabaseSocket() });
     });
   const Client = new Proxy(pg.Client, { construct: () => deferredClient(connect) });
-  const pool: Pool = new pg.Pool({ Client, allowExitOnIdle: true, ...overrides });
+  // These clients ignore `connectionString`. lockd reads `connect_timeout` there, as of any pool.
+  const pool: Pool = new pg.Pool({
+    Client,
+    connectionString: text,
+    allowExitOnIdle: true,
+    ...overrides,
+  });
   return pool.on("error", () => {});
 }
 

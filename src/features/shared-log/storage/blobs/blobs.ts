@@ -131,6 +131,8 @@ export interface Blobs {
   /** Set if the environment chose the host: there, the same URL is another store. */
   readonly chosenEndpoint?: string | undefined;
   readonly turns?: Turns | undefined;
+  /** How long the user lets a connection take. No limit on a first request may be shorter. */
+  readonly connectTimeoutMs?: number | undefined;
   /**
    * Bodies are never empty.
    * @throws StoreFailure only when nothing was written and trying again is of no use: "read_only"

@@ -61,6 +61,7 @@ export async function openPostgresBlobs(url: PostgresUrl, settings: BlobSettings
 export class PostgresBlobs implements Blobs {
   readonly label: string;
   readonly turns: PostgresTurns;
+  readonly connectTimeoutMs: number;
   readonly #url: PostgresUrl;
   readonly #requests: PostgresRequests;
   readonly #table: string;
@@ -71,6 +72,7 @@ export class PostgresBlobs implements Blobs {
     this.#url = url;
     this.#requests = new PostgresRequests(url, settings);
     this.#table = this.#requests.table;
+    this.connectTimeoutMs = this.#requests.connectTimeoutMs;
     this.turns = new PostgresTurns(this.#requests, url.prefix);
   }
 

@@ -6,7 +6,7 @@
 import { Socket } from "node:net";
 import type { Pool, PoolClient, QueryResultRow } from "pg";
 import { UsageError } from "../../../../api/usage-error.ts";
-import { isDurableWithoutFsync } from "../../../../platform/postgres-url.ts";
+import { connectTimeoutMsOf, isDurableWithoutFsync } from "../../../../platform/postgres-url.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { StoreFailure, type StoreFailureKind } from "../../../../ports/store.ts";
 import { type PostgresUrl, storeLabel } from "../../../../storage/store-url.ts";
@@ -19,7 +19,7 @@ const connectionsMax = { log: 2, bulk: 4 };
 
 export type Lane = keyof typeof connectionsMax;
 
-/** Limits the wait for a connection from the pool. Opening a new one has a shorter limit. */
+/** Limits the wait for a connection from the pool. A longer `connect_timeout` raises it. */
 const connectMsMax = 60_000;
 
 /** SQLSTATEs. */
@@ -53,6 +53,7 @@ export type Work<Result> = (client: PoolClient, progress: RequestProgress) => Pr
 export class PostgresRequests {
   readonly table: string;
   readonly needsFsync: boolean;
+  readonly connectTimeoutMs: number;
   readonly #label: string;
   readonly #url: PostgresUrl;
   readonly #settings: BlobSettings;
@@ -64,6 +65,7 @@ export class PostgresRequests {
   constructor(url: PostgresUrl, settings: BlobSettings) {
     this.table = sql.tableIn(url.schema);
     this.needsFsync = !isDurableWithoutFsync(url.connection);
+    this.connectTimeoutMs = connectTimeoutMsOf(url.connection, settings.env);
     this.#label = storeLabel(url.connection);
     this.#url = url;
     this.#settings = settings;
@@ -161,7 +163,8 @@ export class PostgresRequests {
     let isReusable = request.client === undefined;
     let isKept = false;
     try {
-      const client = await withTimeouts({ stallMs: connectMsMax, signal }, () => connecting);
+      const stallMs = Math.max(connectMsMax, this.connectTimeoutMs);
+      const client = await withTimeouts({ stallMs, signal }, () => connecting);
       isReusable = false;
       const result = await withTimeouts(request, (progress) => send(client, progress));
       isReusable = true;

@@ -47,7 +47,11 @@ export async function logChecks(
   const log = { cacheDirectory, ports: { retry, ...ports, blobs } };
   const node = await openNode(url, { accessMode: "multi-process", log });
   const { requests } = node;
-  const { msMax = wholeMsMax, leaseMs = leaseMsDefault } = options;
+  // The first connection may take all of its time, and must leave the checks theirs.
+  const {
+    msMax = wholeMsMax + (blobs.connectTimeoutMs ?? 0) / checksShare,
+    leaseMs = leaseMsDefault,
+  } = options;
   const endsMs = requests.clock.monotonicMs() + msMax;
   const text = `${blobs.label} did not respond in time`;
   const limited = (delayMs: number) => requests.deadline(delayMs, text, options.signal);

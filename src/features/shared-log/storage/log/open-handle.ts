@@ -89,8 +89,10 @@ export async function checkReachable(
   { requests }: Pick<LogNode, "requests">,
   outer: AbortSignal | undefined,
 ) {
-  const detail = `${requests.ports.blobs.label} did not respond within ${reachMsMax / 1000} s`;
-  const { timer, signal } = requests.deadline(reachMsMax, detail, outer);
+  const { label, connectTimeoutMs = 0 } = requests.ports.blobs;
+  const limitMs = Math.max(reachMsMax, connectTimeoutMs);
+  const detail = `${label} did not respond within ${limitMs / 1000} s`;
+  const { timer, signal } = requests.deadline(limitMs, detail, outer);
   try {
     const onBusy = (): void => timer.cancel();
     return await listCheckpoints(requests, { signal, attempts: reachAttemptsMax, onBusy });

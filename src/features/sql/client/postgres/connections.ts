@@ -3,6 +3,7 @@
  * of lockd's own statements has a limit, because a dead connection may never report an error.
  */
 import { failure, LockdConfigError, SessionClosedError } from "../../../../api/errors.ts";
+import { connectTimeoutMsOf } from "../../../../platform/postgres-url.ts";
 import { isConnectionLost, sqlState } from "../../platform/failures.ts";
 import { literal, transactionControl } from "../../platform/statements.ts";
 import type { PostgresClient, PostgresDriver, PostgresPool, PostgresSource } from "./driver.ts";
@@ -155,11 +156,15 @@ export class PoolConnections implements Connections {
       pool.waitingCount === 0
         ? ""
         : `: all ${pool.totalCount} connections of the pool are in use; ${whenFull}`;
+    const { connectionString = "", connectionTimeoutMillis } = Object(pool.options);
+    const allowedMs = connectionTimeoutMillis || connectTimeoutMsOf(connectionString);
     const connecting = pool.connect();
-    const client = await within(this.#limitMs, connecting, hint).catch((error) => {
-      connecting.then((late) => late.release()).catch(() => {});
-      throw error;
-    });
+    const client = await within(Math.max(this.#limitMs, allowedMs), connecting, hint).catch(
+      (error) => {
+        connecting.then((late) => late.release()).catch(() => {});
+        throw error;
+      },
+    );
     const connection = new PooledConnection(client, this.#limitMs);
     return work(connection).finally(() => connection.release());
   }
@@ -300,7 +305,8 @@ function overDriver(
     async alone(statements) {
       const opening = openTransaction(driver, limitMs);
       const hint = (): string => ", or all connections of the driver are in use";
-      await within(limitMs, opening, hint).catch((error) => {
+      // Another driver does not show its URL, so only the variable can allow more.
+      await within(Math.max(limitMs, connectTimeoutMsOf("")), opening, hint).catch((error) => {
         opening.then((late) => late.rollback()).catch(() => {});
         throw error;
       });
