@@ -259,7 +259,7 @@ async function unlessInterrupted(run: Run, concluded: Promise<number>): Promise<
 }
 
 /** The lease of the main key, and the environment of the command. */
-function commandSetup(run: Run, { grants }: LeaseSet) {
+function commandSetup(run: Run, { grants, timing }: LeaseSet) {
   const { keys, sortedKeys, transaction } = run;
   const leases = grants.map(({ result }, index): CommandLease => {
     return { ...result, islandName: sortedKeys[index]?.islandName };
@@ -271,7 +271,7 @@ function commandSetup(run: Run, { grants }: LeaseSet) {
   const base = run.commandEnvironment(main, leases, transaction.clusterId);
   const env = markedEnvironment(base, leaseIds);
   env[runKeysVariable] = transaction.keysFile;
-  const socketPath = transaction.openSql();
+  const socketPath = transaction.openSql(timing.ttlSeconds * 1000);
   if (socketPath !== undefined) {
     env[sqlSocketVariable] = socketPath;
     env[runTxnVariable] = transaction.txnId;

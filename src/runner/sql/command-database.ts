@@ -24,6 +24,7 @@ export class CommandDatabase {
   /** Set by `listen`. */
   socketPath = "";
   readonly #recovery: Recovery<PoolClient>;
+  readonly #serverProbes: boolean;
   /** The transactions whose commands are running, by id. */
   readonly #open = new Map<string, CommandSql>();
   #server: Server | undefined;
@@ -34,8 +35,9 @@ export class CommandDatabase {
   /** True from a failure of the database until it has passed a check. */
   #isSuspect = false;
 
-  constructor(recovery: Recovery<PoolClient>) {
+  constructor(recovery: Recovery<PoolClient>, serverProbes: boolean) {
     this.#recovery = recovery;
+    this.#serverProbes = serverProbes;
   }
 
   /** Only the directory's permissions keep other users out. @throws UsageError */
@@ -81,8 +83,9 @@ export class CommandDatabase {
   }
 
   /** Takes statements for this transaction until its `finish`. */
-  open(txnId: string): CommandSql {
-    const sql = new CommandSql(this.#recovery, txnId, () => this.#open.delete(txnId));
+  open(txnId: string, ttlMs: number): CommandSql {
+    const keepAlive = { ttlMs, serverProbes: this.#serverProbes };
+    const sql = new CommandSql(this.#recovery, txnId, keepAlive, () => this.#open.delete(txnId));
     this.#open.set(txnId, sql);
     return sql;
   }

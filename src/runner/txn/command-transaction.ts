@@ -96,9 +96,9 @@ export class CommandTransaction extends DelegatedTransaction {
   }
 
   /** Takes statements from now on. Returns the path of their socket, if there is a database. */
-  openSql(): string | undefined {
+  openSql(ttlMs: number): string | undefined {
     const { database } = this.#deps;
-    this.#sql = database?.open(this.txnId);
+    this.#sql = database?.open(this.txnId, ttlMs);
     return database?.socketPath;
   }
 

@@ -174,7 +174,7 @@ export class MessageCommand implements SupervisedChild {
     if (transaction === undefined) return env;
     env[workerTxnVariable] = transaction.txnId;
     env[workerKeysVariable] = transaction.keysFile;
-    const socketPath = transaction.openSql();
+    const socketPath = transaction.openSql(this.#held.hold.ttlMs);
     if (socketPath !== undefined) env[sqlSocketVariable] = socketPath;
     if (transaction.clusterId !== undefined) env[workerClusterVariable] = transaction.clusterId;
     return env;

@@ -46,7 +46,9 @@ export class RunningDatabaseTransaction<Handle>
     super(database.client, { ...options, hasDatabase: true });
     this.#database = database;
     this.#options = { ...options, hasDatabase: true };
-    this.sqlTransaction = new SqlTransaction(database.recovery, options.txnId);
+    this.sqlTransaction = new SqlTransaction(database.recovery, options.txnId, () =>
+      this.#longestTtlMs(),
+    );
     checkCalls<SqlCalls<Handle>>(this, sqlSignatures);
   }
 
@@ -112,6 +114,12 @@ export class RunningDatabaseTransaction<Handle>
 
   override isWorthRerun(error: unknown): boolean {
     return this.sqlTransaction.isTransient(error) || super.isWorthRerun(error);
+  }
+
+  /** Before the first lease, that is the TTL which the transaction's keys will get. */
+  #longestTtlMs(): number {
+    const ttlsMs = [this, ...this.#others.values()].flatMap((one) => one.ttlsMs);
+    return ttlsMs.length === 0 ? this.#options.ttlMs : Math.max(...ttlsMs);
   }
 
   #on(other: object): RunningTransaction {

@@ -15,8 +15,11 @@ import type { TxnResult } from "../../../api/transactions.ts";
 export interface DatabaseAdapter<Handle> {
   /** Names this database and no other, in 1 to 128 visible ASCII characters. */
   readonly decider: string;
-  /** Begins a database transaction on a connection of its own. `txnId` is for `lockWaits`. */
-  begin(txnId?: string): Promise<DecidingTransaction<Handle>>;
+  /**
+   * Begins a database transaction on a connection of its own. `txnId` is for `lockWaits`. `ttlMs`
+   * is the longest TTL of its leases: a shorter loss of the network should not end it.
+   */
+  begin(txnId?: string, ttlMs?: number): Promise<DecidingTransaction<Handle>>;
   /**
    * Waits until any open transaction that has written the id's row has ended, durably inserts the
    * row `rollback` unless there is one, and returns the row's state. It rejects while it cannot
@@ -100,8 +103,8 @@ export interface OutcomeRow {
 export interface ResourceManager<Handle> {
   /** Names this database and no other, in 1 to 128 visible ASCII characters. */
   readonly name: string;
-  /** Begins a database transaction on a connection of its own. `txnId` is for `lockWaits`. */
-  begin(txnId?: string): Promise<ResourceTransaction<Handle>>;
+  /** As in `DatabaseAdapter`. */
+  begin(txnId?: string, ttlMs?: number): Promise<ResourceTransaction<Handle>>;
   /**
    * Durably commits a prepared transaction. One that is absent from this database is no error,
    * unless `fingerprint` is given and is not this database's: that is a `database_mismatch`.

@@ -60,6 +60,7 @@ export class SqlTransaction<Handle> {
   mayHaveCommitted = false;
   readonly #recovery: Recovery<Handle>;
   readonly #txnId: string;
+  readonly #longestTtlMs: () => number;
   #deciding: Promise<DecidingTransaction<Handle>> | undefined;
   readonly #further = new Map<ResourceManager<unknown>, Promise<ResourceTransaction<unknown>>>();
   /** The functions of `sql` that have not ended. */
@@ -78,9 +79,10 @@ export class SqlTransaction<Handle> {
   #rollback: Promise<unknown> | undefined;
 
   /** `txnId` is the id by which the user knows the transaction. */
-  constructor(recovery: Recovery<Handle>, txnId: string) {
+  constructor(recovery: Recovery<Handle>, txnId: string, longestTtlMs: () => number) {
     this.#recovery = recovery;
     this.#txnId = txnId;
+    this.#longestTtlMs = longestTtlMs;
   }
 
   /** True once any SQL has been requested. */
@@ -228,8 +230,12 @@ export class SqlTransaction<Handle> {
     return this.#deciding;
   }
 
-  #beginIn<Open>(database: { lockWaits?: object; begin(txnId?: string): Open }): Open {
-    return this.#watching && database.lockWaits ? database.begin(this.#txnId) : database.begin();
+  #beginIn<Open>(database: {
+    lockWaits?: object;
+    begin(txnId?: string, ttlMs?: number): Open;
+  }): Open {
+    const txnId = this.#watching && database.lockWaits ? this.#txnId : undefined;
+    return database.begin(txnId, this.#longestTtlMs());
   }
 
   /** The driver says only that a statement was cancelled. */

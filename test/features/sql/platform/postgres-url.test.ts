@@ -3,6 +3,7 @@ import { diagnose, isConnectionLost } from "../../../../src/features/sql/platfor
 import { openPool } from "../../../../src/features/sql/platform/pool.ts";
 import { optionsOf, wrongOption } from "../../../../src/platform/postgres-options.ts";
 import {
+  connectTimeoutMsOf,
   hostsOf,
   isDurableWithoutFsync,
   parsePostgresUrl,
@@ -119,4 +120,17 @@ test("a driver's words count only in an error without a code", () => {
   expect([new Error(message), raised].map(isConnectionLost)).toEqual([true, false]);
   const errors = [new Error("no password"), new Error("it does not support SSL"), raised];
   expect(errors.map((error) => diagnose(error).kind)).toEqual(["unusable", "unusable", "other"]);
+});
+
+test.each([
+  ["", undefined, 0],
+  ["", "30", 30_000],
+  ["", "soon", 0],
+  ["?connect_timeout=60", "30", 60_000],
+  ["?connect_timeout=0", "30", 0],
+  ["?connect_timeout=999999999", undefined, 2 ** 30],
+])("%j with PGCONNECT_TIMEOUT=%s allows a connection %i ms", (query, variable, ms) => {
+  expect(connectTimeoutMsOf(`postgres://db/shop${query}`, { PGCONNECT_TIMEOUT: variable })).toBe(
+    ms,
+  );
 });

@@ -107,10 +107,10 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
       schema === "public" ? [] : [`SET LOCAL search_path = ${literal(schema)}, public`];
   }
 
-  async begin(txnId?: string): Promise<DecidingTransaction<unknown>> {
+  async begin(txnId?: string, ttlMs?: number): Promise<DecidingTransaction<unknown>> {
     const identity = this.#identity;
     const first = [...this.#searchPath, ...naming(identity, txnId)];
-    const connection = await this.#connections.begin(first).catch(identity.fail);
+    const connection = await this.#connections.begin(first, ttlMs).catch(identity.fail);
     let written: string | undefined;
     let inserted: Row = {};
     return {

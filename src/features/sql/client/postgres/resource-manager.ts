@@ -76,8 +76,10 @@ export async function postgresResourceManager<Pool extends PostgresPool>(
     lockWaits: lockWaitsOf(connections, identity),
     commit: finisher("COMMIT"),
     rollback: finisher("ROLLBACK"),
-    async begin(txnId) {
-      const connection = await connections.begin(naming(identity, txnId)).catch(identity.fail);
+    async begin(txnId, ttlMs) {
+      const connection = await connections
+        .begin(naming(identity, txnId), ttlMs)
+        .catch(identity.fail);
       return transactionOn(connection, identity, timeoutMs) as ResourceTransaction<ClientOf<Pool>>;
     },
     async prepared(decider) {

@@ -1,0 +1,72 @@
+/** The keep-alive that a transaction sets. postgres-cuts.test.ts shows what it does. */
+import type pg from "pg";
+import { expect, type TestContext, test } from "vitest";
+import { openLockd, startConsumers } from "../../../../src/index.ts";
+import { Shop } from "../../../e2e/shop.ts";
+import { freshDatabase } from "../../../support/postgres.ts";
+
+/** The server reports what the kernel has accepted: idle, interval, count and timeout. */
+const show = `SELECT concat_ws(' ', current_setting('tcp_keepalives_idle'),
+  current_setting('tcp_keepalives_interval'), current_setting('tcp_keepalives_count'),
+  current_setting('tcp_user_timeout')) AS shown`;
+
+async function shown(db: pg.Pool | pg.PoolClient): Promise<string> {
+  return (await db.query(show)).rows[0].shown;
+}
+
+async function opened(context: TestContext) {
+  if (process.platform !== "linux") context.skip("needs TCP_USER_TIMEOUT");
+  const pool = (await freshDatabase(context)).pool({ max: 1 });
+  const lockd = await openLockd({ store: "mem://" });
+  context.onTestFinished(() => lockd.close());
+  return { pool, lockd, shop: await lockd.postgres(pool) };
+}
+
+test("the keep-alive follows the TTL, and ends with the transaction", async (context) => {
+  const { pool, shop } = await opened(context);
+  const before = await shown(pool);
+  const withTtl = (ttlMs?: number) => shop.transaction((tx) => tx.sql(shown), { ttlMs });
+  expect(await withTtl(12_000)).toBe("10 1 30 30000");
+  expect(await withTtl(13_000)).toBe("10 1 31 31000");
+  expect(await withTtl()).toBe("10 1 65 65000");
+  expect(await withTtl(3_600_000)).toBe("10 38 99 3725000");
+  expect(await withTtl(30 * 86_400_000)).toBe("10 60 127 2147483647");
+  expect(await shown(pool)).toBe(before);
+});
+
+test("the longest lease counts, also in a further database", async (context) => {
+  const { shop, lockd } = await opened(context);
+  const further = await shop.with((await freshDatabase(context)).pool());
+  await lockd.enqueue("jobs", "a");
+  const found = await shop.transaction(async (tx) => {
+    await tx.dequeue("jobs", { visibilityMs: 60_000 });
+    await tx.acquire({ key: "k", ttlMs: 600_000 });
+    return [await tx.sql(shown), await tx.on(further).sql(shown)];
+  });
+  expect(found).toEqual(["10 8 91 725000", "10 8 91 725000"]);
+});
+
+test("a consumer's transaction follows the lease of its message", async (context) => {
+  const { shop, lockd } = await opened(context);
+  await lockd.enqueue("jobs", "a");
+  const found = Promise.withResolvers<string>();
+  await using _consumers = startConsumers(lockd, [
+    {
+      queue: "jobs",
+      database: shop,
+      subscribe: { visibilityMs: 20_000 },
+      handler: async ({ tx }) => found.resolve(await tx.sql(shown)),
+    },
+  ]);
+  expect(await found.promise).toBe("10 1 45 45000");
+});
+
+test("a command's transaction follows its lease", async (context) => {
+  if (process.platform !== "linux") context.skip("needs TCP_USER_TIMEOUT");
+  const shop = await Shop.open(context);
+  await shop.run(["enqueue", "jobs", "--data=a"]);
+  for (const words of ["run k --ttl 40s", "work jobs --max 1 --visibility 40s"]) {
+    const { stdout } = await shop.supervise(words, `lockd sql "${show}"`).ended;
+    expect(stdout).toContain("10 1 85 85000");
+  }
+});
