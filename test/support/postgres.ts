@@ -53,11 +53,11 @@ export class TestDatabase {
   readonly bareUrl: string;
   readonly env = { PGPASSWORD: postgresPassword };
 
-  constructor(port: number, name: string) {
+  constructor(port: number, name: string, adminPort = port) {
     const place = `127.0.0.1:${port}/${encodeURIComponent(name)}`;
     this.name = name;
     this.url = `postgres://app:${postgresPassword}@${place}`;
-    this.adminUrl = `postgres://postgres:${postgresPassword}@${place}`;
+    this.adminUrl = `postgres://postgres:${postgresPassword}@127.0.0.1:${adminPort}/${encodeURIComponent(name)}`;
     this.bareUrl = `postgres://app@${place}`;
   }
 
@@ -149,7 +149,10 @@ let shared: Promise<PostgresServer> | undefined;
  * The one server of this test file. Its settings are stock, but it allows prepared transactions.
  */
 export async function sharedPostgres(context = neverSkips): Promise<PostgresServer> {
-  shared ??= PostgresServer.start(context, { max_prepared_transactions: 32 }).catch((error) => {
+  // A pooler keeps its connections to the databases of earlier tests.
+  const forPooler: Settings = process.env.POSTGRES_POOLED ? { max_connections: 1000 } : {};
+  const settings = { max_prepared_transactions: 32, ...forPooler };
+  shared ??= PostgresServer.start(context, settings).catch((error) => {
     // Each test must be skipped through its own context.
     shared = undefined;
     throw error;
@@ -157,9 +160,15 @@ export async function sharedPostgres(context = neverSkips): Promise<PostgresServ
   return shared;
 }
 
-/** A new, empty database on the shared server. */
+let sharedPooler: Promise<PostgresServer> | undefined;
+
+/** A new, empty database on the shared server; behind PgBouncer if POSTGRES_POOLED is set. */
 export async function freshDatabase(context = neverSkips, settings: Settings = {}) {
-  return (await sharedPostgres(context)).database(settings);
+  const server = await sharedPostgres(context);
+  const database = await server.database(settings);
+  if (!process.env.POSTGRES_POOLED) return database;
+  sharedPooler ??= server.pooler(context);
+  return new TestDatabase((await sharedPooler).port, database.name, server.port);
 }
 
 /** Changes the whole server, which must be the test's own. */
