@@ -7,7 +7,8 @@ import { note } from "../output/output.ts";
 const offsetMsMax = 2_000;
 
 export const clockAdvice =
-  "correct the clocks of the machines (timedatectl set-ntp true); if they are right, " +
+  "correct the clocks of the machines (timedatectl set-ntp true), but stop all holders before " +
+  "you set that of a database, bucket or file server; if the clocks are right, " +
   'see "The store\'s clock is wrong" in docs/reference/troubleshooting.md';
 
 /** The store's clock showed `nowUnixMs` at some moment of a call. */

@@ -96,8 +96,8 @@ export class StoreProbe {
       const text = `the store's own clocks differ by ${(skewMs / 1000).toFixed(1)} s or more`;
       if (skewMs * leasePerSkew <= leaseMs) return `${text}, which ha-lease-ttl allows for`;
       const seconds = Math.ceil((skewMs + 2 * resolutionMs) / 1000) * leasePerSkew;
-      const fix = `synchronize the clocks of its servers, or set ha-lease-ttl to ${seconds}s`;
-      throw new StoreUnfitError(text, fix);
+      const fix = "stop all holders and synchronize the clocks of its servers";
+      throw new StoreUnfitError(text, `${fix}, or set ha-lease-ttl to ${seconds}s`);
     }
     const { upMs, wallMs } = this.#requests.ports.machine.read();
     const offMs = Math.max(wallMs - upMs - this.#offsetMaxMs, this.#offsetMinMs - (wallMs - upMs));
