@@ -8,6 +8,7 @@ import { islandMutants, islandSources } from "./sim/islands/mutants.ts";
 import { libraryMutants, librarySources } from "./sim/library/mutants.ts";
 import { fairnessMutants } from "./sim/log/fairness/mutants.ts";
 import { logMutants, logSources } from "./sim/log/mutants.ts";
+import { stepsMutants } from "./sim/log/steps/mutants.ts";
 import { outboxMutants, outboxSources } from "./sim/outbox/mutants.ts";
 import { sourceOf } from "./sim/patched-source.ts";
 
@@ -17,6 +18,7 @@ test.each([
   ["islands", islandSources, islandMutants],
   ["the shared log", logSources, logMutants],
   ["a fair log", logSources, fairnessMutants],
+  ["the log's clock", logSources, stepsMutants],
   ["databases", databaseSources, named],
   ["the outbox", outboxSources, outboxMutants],
   ["the library", librarySources, libraryMutants],

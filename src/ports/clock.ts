@@ -13,6 +13,8 @@ export interface ScheduledCall {
 export interface ClockStep {
   readonly atMs: number;
   readonly byMs: number;
+  /** The time may really have passed, while this machine was paused and others kept writing. */
+  readonly mayBeDowntime?: boolean;
 }
 
 /**

@@ -3,16 +3,15 @@ import { cpSync, linkSync, symlinkSync } from "node:fs";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { LocalLockd } from "../../src/embedded/local-lockd.ts";
-import type { Blobs } from "../../src/features/shared-log/storage/blobs/blobs.ts";
 import { call } from "../server/raw-http.ts";
 import { Fleet, leaseMs } from "../support/fleet.ts";
 import { until } from "../support/until.ts";
 import { localLockd, request, storeDirectory } from "./local-fixture.ts";
 
-function program(context: TestContext, store: string, blobs: Blobs) {
+function program(context: TestContext, store: string, { ports }: Fleet) {
   const routes: string[] = [];
   const onRoute = (text: string) => void routes.push(text);
-  const lockd = new LocalLockd({ store, log: { ports: { blobs } }, onRoute, onNotice: onRoute });
+  const lockd = new LocalLockd({ store, log: { ports }, onRoute, onNotice: onRoute });
   context.onTestFinished(() => lockd.close());
   return { lockd, routes };
 }
@@ -29,7 +28,7 @@ async function copiedBucket(context: TestContext) {
 
 test("a program on a copied bucket waits out the claim and works on the copy", async (context) => {
   const { copy, server } = await copiedBucket(context);
-  const { lockd, routes } = program(context, "aws://never-asked", copy.blobs);
+  const { lockd, routes } = program(context, "aws://never-asked", copy);
   const acquiring = lockd.acquire(request);
   await until(() => routes.length > 0);
   expect(routes[0]).toContain(`${server.url} serves another copy of this store`);
@@ -41,7 +40,7 @@ test("a program on a copied bucket waits out the claim and works on the copy", a
 
 test("a bucket under another name leads to its server, for one more frame", async (context) => {
   const { original, server } = await copiedBucket(context);
-  const { lockd } = program(context, "s3://another-name/bucket", original.blobs);
+  const { lockd } = program(context, "s3://another-name/bucket", original);
   const frames = () => [...original.blobs.objects.keys()].filter((name) => name.startsWith("log/"));
   const before = frames().length;
   for (let calls = 0; calls < 3; calls += 1) await lockd.status(request);

@@ -63,6 +63,11 @@ export class Fleet {
     this.#clock = clock ?? this.#real;
   }
 
+  /** The ports of a program for which the skipped time passes too, and is no step of the store. */
+  get ports(): { readonly blobs: Blobs; readonly machine: MachineClock } {
+    return { blobs: this.blobs, machine: this.#clock };
+  }
+
   skip(ms: number): void {
     this.#real.aheadMs += ms;
   }

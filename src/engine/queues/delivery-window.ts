@@ -3,6 +3,7 @@ import type { Caller } from "../../api/access.ts";
 import type { Delivery } from "../../api/queues.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import type { Clock } from "../../ports/clock.ts";
+import { unsteppedNowMs } from "../time/clock-steps.ts";
 import type { Message } from "./message.ts";
 import { type CheckedDequeue, type DeliveryClaim, isPlainConsumer } from "./requests.ts";
 
@@ -133,4 +134,9 @@ export class DeliveryWindow {
 
 export function endMsOf({ leaseExpiresAtMs, leaseExpiresAtUnix }: Delivery): number {
   return leaseExpiresAtMs ?? leaseExpiresAtUnix * 1000;
+}
+
+export function isRunning(delivery: Delivery, clock: Clock): boolean {
+  const endsMs = endMsOf(delivery);
+  return endsMs > unsteppedNowMs(endsMs - delivery.visibilityTimeoutSeconds * 1000, clock);
 }

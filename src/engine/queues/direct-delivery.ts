@@ -6,7 +6,7 @@ import type { Delivery } from "../../api/queues.ts";
 import type { View, Write } from "../records/decision.ts";
 import { type DeliveryDependencies, deliverAlong } from "./deliver.ts";
 import { deliveryOf } from "./delivery-fields.ts";
-import { endMsOf } from "./delivery-window.ts";
+import { isRunning } from "./delivery-window.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import type { Message, MessageLocator, QueueId } from "./message.ts";
 import type { ReservedConsumer } from "./waiting-consumers.ts";
@@ -72,7 +72,7 @@ export class DirectDelivery {
     for (const [index, { deliver }] of this.#consumers.entries()) {
       const delivery = deliveries[index];
       // A lease may have expired while it was being written.
-      deliver(delivery && endMsOf(delivery) > clock.wallMs() ? delivery : undefined);
+      deliver(delivery && isRunning(delivery, clock) ? delivery : undefined);
     }
   }
 }

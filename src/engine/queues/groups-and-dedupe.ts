@@ -8,6 +8,7 @@
  * A dedupe key's record names the message that holds the key until its window ends.
  */
 
+import { sourceWindowMs } from "../../api/message-batch.ts";
 import { hash } from "../../platform/bytes/checksums.ts";
 import { decodeJsonRecord, encodeJsonRecord } from "../records/envelope.ts";
 import type { Codec } from "../records/record-kind.ts";
@@ -150,8 +151,10 @@ export const groupCodec = queueRecordCodec<GroupRecord>();
 
 export const dedupeCodec: Codec<DedupeRecord> = {
   ...queueRecordCodec<DedupeRecord>(),
-  shiftTimes: (key, shift) => ({
-    ...key,
-    untilMs: shift({ writtenMs: enteredMsOf(key), endsMs: key.untilMs }).endsMs,
-  }),
+  shiftTimes(key, shift) {
+    const period = { writtenMs: enteredMsOf(key), endsMs: key.untilMs };
+    // A shorter window may have to recognise a repeat from the outbox, which was paused too.
+    const countsDowntime = period.endsMs - period.writtenMs > sourceWindowMs;
+    return { ...key, untilMs: shift({ ...period, countsDowntime }).endsMs };
+  },
 };

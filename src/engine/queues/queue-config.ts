@@ -48,7 +48,7 @@ export const queueConfigCodec: Codec<ConfigRecord> = {
   shiftTimes(config, shift) {
     if (config.lastMs === undefined) return config;
     const period = { writtenMs: config.lastMs, endsMs: nextDeliveryMs(config) };
-    return { ...config, lastMs: shift(period).writtenMs };
+    return { ...config, lastMs: shift({ ...period, countsDowntime: true }).writtenMs };
   },
 };
 

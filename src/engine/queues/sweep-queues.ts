@@ -41,8 +41,11 @@ export class QueueSweeper {
     { prefix: messagePrefix, record: (object, run) => this.#message(object, run) },
     {
       prefix: dedupePrefix,
-      isExpired: ({ name, bytes }) =>
-        isForgettable(dedupeCodec.decode(name, bytes).value, this.#deps.clock.wallMs()),
+      isExpired: ({ name, bytes }) => {
+        const { clock } = this.#deps;
+        const key = afterClockSteps(dedupeCodec, dedupeCodec.decode(name, bytes).value, clock);
+        return isForgettable(key, clock.wallMs());
+      },
       onFailure: (error) => {
         const fields = { error: String(error) };
         this.#deps.telemetry.warn("queue.dispatcher.core", "queue.dedupe_keys.failed", fields);

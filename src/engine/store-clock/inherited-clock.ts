@@ -4,7 +4,7 @@
  * first process to open the log stores the offset between the two clocks, and all processes use it.
  */
 import { failure } from "../../api/errors.ts";
-import type { Clock, Instant, MachineClock } from "../../ports/clock.ts";
+import type { Clock, ClockStep, Instant, MachineClock } from "../../ports/clock.ts";
 import { type Store, unknownOutcomeText } from "../../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import {
@@ -61,13 +61,19 @@ async function convertReading(
 /** Approaches the log's time as slowly as a store's own clock approaches the wall clock. */
 function convergingClock({ wallMs, storeMs, steps }: StoreTime, log: Clock): Clock {
   const leadMs = storeMs - wallMs;
+  const timeAt = (logMs: number): Instant => {
+    const leftMs = Math.max(0, Math.abs(leadMs) - Math.max(0, logMs - wallMs) * slewRate);
+    return Math.floor(logMs + Math.sign(leadMs) * leftMs) as Instant;
+  };
+  const converted = (step: ClockStep): ClockStep => {
+    const atMs = timeAt(step.atMs);
+    return { ...step, atMs, byMs: timeAt(step.atMs + step.byMs) - atMs };
+  };
   return {
-    steps,
-    wallMs() {
-      const nowMs = log.wallMs();
-      const leftMs = Math.max(0, Math.abs(leadMs) - Math.max(0, nowMs - wallMs) * slewRate);
-      return Math.floor(nowMs + Math.sign(leadMs) * leftMs) as Instant;
+    get steps() {
+      return [...steps, ...(log.steps ?? []).map(converted)];
     },
+    wallMs: () => timeAt(log.wallMs()),
     monotonicMs: () => log.monotonicMs(),
     schedule: (delayMs, run) => log.schedule(delayMs, run),
   };

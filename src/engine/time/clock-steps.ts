@@ -3,17 +3,22 @@
  * deliveries, TTLs, the retention of transaction outcomes. Only delays follow the new time.
  */
 
-import type { ClockStep } from "../../ports/clock.ts";
+import type { ClockStep, SteppedClock } from "../../ports/clock.ts";
 import { ceilToSecond } from "./seconds.ts";
 
 /** Tolerance for timestamps, which are stored in whole seconds. */
 const roundedMs = 1_000;
+
+/** How long after a step of a shared log's clock another process may still write the old time. */
+const unnoticedMsMax = 60_000;
 
 /** A period with a deadline, in milliseconds of the store's clock. */
 export interface Period {
   /** When the deadline was written; may be rounded down by up to a second. */
   readonly writtenMs: number;
   readonly endsMs: number;
+  /** True for a period that follows the new time if that may really have passed. */
+  readonly countsDowntime?: boolean;
 }
 
 /** Translates a period to the current clock, undoing the steps since it was written. */
@@ -29,12 +34,23 @@ export function shiftInSeconds({ writtenMs, endsMs }: Period, shift: Shift): Per
 
 export function shiftPeriod(period: Period, steps: readonly ClockStep[], nowMs: number): Period {
   let { writtenMs, endsMs } = period;
-  for (const { atMs, byMs } of steps.slice(stepsBefore(writtenMs, steps, nowMs))) {
+  for (const { atMs, byMs, mayBeDowntime } of steps.slice(stepsBefore(writtenMs, steps, nowMs))) {
+    if (mayBeDowntime && (period.countsDowntime || writtenMs > atMs + unnoticedMsMax)) continue;
     const leftMs = endsMs - Math.max(atMs, writtenMs);
     writtenMs = atMs + byMs;
     endsMs = writtenMs + leftMs;
   }
   return { writtenMs, endsMs };
+}
+
+/**
+ * The present time without the steps since `writtenMs`, for a deadline that was not read from a
+ * record. The response to the very write of a lease may be the first to show a step.
+ */
+export function unsteppedNowMs(writtenMs: number, clock: SteppedClock): number {
+  const nowMs = clock.wallMs();
+  const { endsMs } = shiftPeriod({ writtenMs, endsMs: writtenMs }, clock.steps ?? [], nowMs);
+  return nowMs - (endsMs - writtenMs);
 }
 
 /**

@@ -41,6 +41,8 @@ export class Bucket {
   listsFromName = false;
   /** If set, the store has one clock, which reports milliseconds and is ahead by this much. */
   exactClockAheadMs: number | undefined;
+  /** The sum of the steps of all the store's clocks. */
+  steppedMs = 0;
   pageSize: number;
   highestFrameEver = 0;
   readonly turns: TurnQueue;
@@ -66,7 +68,7 @@ export class Bucket {
 
   /** What the store's clock showed, `agoMs` ago. */
   clock(agoMs = 0): number {
-    const trueMs = epochMs + this.#scheduler.now - agoMs;
+    const trueMs = epochMs + this.#scheduler.now + this.steppedMs - agoMs;
     if (this.exactClockAheadMs !== undefined) return Math.floor(trueMs + this.exactClockAheadMs);
     const ms = trueMs + this.#rng.between(0, this.#spreadMs);
     return Math.floor(ms / this.#tickMs) * this.#tickMs;

@@ -23,10 +23,10 @@ export class Machine {
   #paused: { readonly how: PauseKind; readonly sinceMs: number } | undefined;
   #misledUpMs = -Infinity;
 
-  constructor(scheduler: Scheduler, rng: Rng, claimMs: number) {
+  constructor(scheduler: Scheduler, rng: Rng, claimMs: number, rate = rng.pick([0.9, 1, 1.1])) {
     this.#claimMs = claimMs;
     this.#scheduler = scheduler;
-    this.#rate = rng.pick([0.9, 1, 1.1]);
+    this.#rate = rate;
     this.#upCountsSleep = rng.chance(0.7);
     this.#wallOffsetMs = rng.pick([0, 0, -3_600_000, 3_600_000]);
   }

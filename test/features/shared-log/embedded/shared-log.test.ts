@@ -20,6 +20,7 @@ import { type LogUrl, parseStoreUrl } from "../../../../src/storage/store-url.ts
 import { addressOf, refusal } from "../../../conformance/lockd-suite.ts";
 import { Fleet, leaseMs, type Member } from "../../../support/fleet.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
+import { MemoryBlobs } from "../../../support/memory-blobs.ts";
 import { startRealServer } from "../../../support/real-server.ts";
 import { failed, hang, refusingUrl, ScriptedServer } from "../../../support/scripted-server.ts";
 import { until } from "../../../support/until.ts";
@@ -96,6 +97,20 @@ test.concurrent("each call sees every write that was acknowledged before it", as
   }
 });
 
+test.concurrent("a step that makes the handle stale ends no lease", async (context) => {
+  let aheadMs = 0;
+  const blobs = new MemoryBlobs(() => Date.now() + aheadMs);
+  const { lockd: holder } = program(context, blobs);
+  const { lockd: rival } = program(context, blobs);
+  const lease = await holder.acquire(acquireRequest);
+  await rival.status(acquireRequest);
+  aheadMs = 2 * 3_600_000;
+  for (const lockd of [rival, holder]) {
+    expect((await lockd.status(acquireRequest)).leaseId).toBe(lease.leaseId);
+  }
+  await holder.keepAlive({ ...addressOf(lease), ttlSeconds: 1_800 });
+});
+
 test.concurrent("a cold acquire makes at most six round trips", async (context) => {
   const { blobs } = new Fleet(context);
   const first = program(context, blobs).lockd;
@@ -127,7 +142,7 @@ test.concurrent("a cold acquire makes at most six round trips", async (context) 
 
 test.concurrent("a program that has not read the log for hours opens it anew", async (context) => {
   const fleet = new Fleet(context);
-  const { lockd } = program(context, fleet.blobs);
+  const { lockd } = program(context, fleet.blobs, { log: { ports: fleet.ports } });
   await lockd.acquire(acquireRequest);
   fleet.skip(2 * 3_600_000);
   expect((await lockd.acquire(acquireRequest)).fencingToken).toBe(2);
@@ -135,8 +150,8 @@ test.concurrent("a program that has not read the log for hours opens it anew", a
 
 test.concurrent("a lease and a waiter outlast owners that come, stop and die", async (context) => {
   const fleet = new Fleet(context);
-  const holder = program(context, fleet.blobs);
-  const other = program(context, fleet.blobs);
+  const holder = program(context, fleet.blobs, { log: { ports: fleet.ports } });
+  const other = program(context, fleet.blobs, { log: { ports: fleet.ports } });
   const lease = { ...addressOf(await holder.lockd.acquire(acquireRequest)), ttlSeconds: 1_800 };
   const waiting = other.lockd.acquire({ ...acquireRequest, owner: "w2", blockSeconds: 0 });
   const a = await fleet.start();
@@ -199,7 +214,7 @@ test.concurrent("a waiter leaves a frozen owner when the log shows it gone", asy
   const frozen = await ScriptedServer.start(() => hang);
   context.onTestFinished(() => frozen.close());
   await claimed(context, fleet.blobs, [frozen.url]);
-  const { lockd, routes } = program(context, fleet.blobs, { clock });
+  const { lockd, routes } = program(context, fleet.blobs, { clock, log: { ports: fleet.ports } });
   const waiting = lockd.acquire({ ...acquireRequest, blockSeconds: 0 });
   await frozen.received(1);
   frozen.readiness = hang;

@@ -1,9 +1,16 @@
 /**
  * The clock of a shared log. It advances with the machine's uptime and is corrected by the times in
  * the store's responses, so that machines agree to within a second however their own clocks are
- * set. A machine whose wall clock agrees with those responses keeps its own, finer time.
+ * set. A machine whose wall clock agrees with those responses keeps its own, finer time. A large
+ * correction forward is a step, which only this process knows of: the log does not store it.
  */
-import type { Clock, Instant, MachineClock, Monotonic } from "../../../../ports/clock.ts";
+import type {
+  Clock,
+  ClockStep,
+  Instant,
+  MachineClock,
+  Monotonic,
+} from "../../../../ports/clock.ts";
 
 /** Stores report whole seconds. */
 export const resolutionMs = 1_000;
@@ -17,7 +24,14 @@ const driftMax = 0.15;
 /** A clock that is further ahead runs slower by this share, until the store's has caught up. */
 const slewShare = 0.01;
 
+/** A larger correction forward is a step. Whole seconds and drift explain a smaller one. */
+const stepMsMin = 2_000;
+const stepsMax = 16;
+
 export class LogClock implements Clock {
+  steps: readonly ClockStep[] = [];
+  /** Set once the tail of the log was seen. Earlier corrections only find the log's time. */
+  isSettled = false;
   readonly #machine: MachineClock;
   /** The log's time minus the machine's uptime. */
   #baseMs: number;
@@ -56,7 +70,7 @@ export class LogClock implements Clock {
     this.#observedUpMs = upMs;
     if (lastUpMs === undefined) {
       if (this.#baseMs < least || this.#baseMs > most) this.#baseMs = least + resolutionMs / 2;
-    } else if (this.#baseMs < least) this.#baseMs = least;
+    } else if (this.#baseMs < least) this.#moveForward(least);
     else if (this.#baseMs > most) {
       const sinceMs = upMs - lastUpMs;
       // A large step means that the store's clock was set back. Following would stop all leases.
@@ -70,7 +84,16 @@ export class LogClock implements Clock {
     const atLeastMs = frameTime + Math.max(0, ageMs - resolutionMs);
     // A time that this clock has shown itself must not undo a correction made since.
     if (atLeastMs <= this.#lastMs) return;
-    this.#baseMs = Math.max(this.#baseMs, atLeastMs - this.upMs());
+    this.#moveForward(Math.max(this.#baseMs, atLeastMs - this.upMs()));
     this.#lastMs = Math.max(this.#lastMs, frameTime);
+  }
+
+  #moveForward(baseMs: number): void {
+    const upMs = this.upMs();
+    const atMs = Math.max(this.#lastMs, Math.floor(upMs + this.#baseMs));
+    const byMs = Math.floor(upMs + baseMs) - atMs;
+    this.#baseMs = baseMs;
+    if (!this.isSettled || byMs <= stepMsMin) return;
+    this.steps = [...this.steps, { atMs, byMs, mayBeDowntime: true }].slice(-stepsMax);
   }
 }

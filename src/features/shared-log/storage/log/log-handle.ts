@@ -250,11 +250,15 @@ export class LogHandle {
   /**
    * The error that names the log's owner. Undefined if this node may read and append: the log has
    * no owner, or the owner has written nothing for longer than its lease, by the store's clock.
+   * After a step of that clock, the owner's silence is counted from the step.
    */
   liveOwner(): LogOwned | undefined {
     const { owner, number } = this.position;
     if (owner === undefined) return undefined;
-    const silentMs = this.#tailSeenAt - this.#lastFrameWrittenAt;
+    const { clock } = this.node.requests;
+    const step = clock.steps.at(-1);
+    const sinceStepMs = step === undefined ? Infinity : clock.wallMs() - step.atMs - step.byMs;
+    const silentMs = Math.min(this.#tailSeenAt - this.#lastFrameWrittenAt, sinceStepMs);
     if (silentMs > owner.leaseMs) return undefined;
     const freeInMs = owner.leaseMs - Math.max(0, silentMs);
     return new LogOwned(this.label, owner, { freeInMs, frame: number });
@@ -385,6 +389,7 @@ export class LogHandle {
     this.giveWay.noteTail();
     this.#tailSeenUpMs = clock.upMs();
     clock.advancePast(this.position.time, at - this.#lastFrameWrittenAt);
+    clock.isSettled = true;
   }
 
   #isNext(blob: Blob): boolean {

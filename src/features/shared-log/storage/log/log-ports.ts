@@ -6,6 +6,7 @@ import type { LogOptions, PersistentStoreOptions } from "../../../../ports/persi
 import type { Random } from "../../../../ports/random.ts";
 import type { Telemetry } from "../../../../ports/telemetry.ts";
 import type { Blobs } from "../blobs/blobs.ts";
+import type { LogClock } from "./log-clock.ts";
 
 export interface LogTimes {
   /**
@@ -66,6 +67,8 @@ export interface LogPorts {
   /** Undefined if the service has none. */
   readonly channels?: Channels | undefined;
   readonly machine: MachineClock;
+  /** For a process that opens the log again and again, and must remember the clock's steps. */
+  readonly clock?: LogClock | undefined;
   readonly random: Random;
   readonly telemetry: Telemetry;
   /** Keeps the process alive, unlike the clock's timers. Rejects when the signal aborts. */

@@ -46,7 +46,7 @@ export class LogRequests {
 
   constructor(ports: LogPorts) {
     this.ports = ports;
-    this.clock = new LogClock(ports.machine);
+    this.clock = ports.clock ?? new LogClock(ports.machine);
   }
 
   /** An object's name in messages. */
