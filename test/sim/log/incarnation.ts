@@ -254,8 +254,13 @@ export class Incarnation {
     if (seen === undefined || landedMs === undefined) return;
     if (this.#simulation.failovers !== this.#failovers) return;
     const isShort = seen.freeInMs < landedMs + claimMs - scheduler.now - storeClockErrorMs;
+    // To a machine whose clocks were stopped or slow, the store's has stepped.
+    const { clock } = this.#node.requests;
+    const step = clock.steps.at(-1);
+    const steppedMs = step ? scheduler.now - (clock.wallMs() - step.atMs - step.byMs) : -Infinity;
+    const startMs = Math.max(landedMs, steppedMs);
     const isLong =
-      seen.freeInMs > landedMs + claimMs - Math.max(sinceMs, landedMs) + storeClockErrorMs;
+      seen.freeInMs > startMs + claimMs - Math.max(sinceMs, startMs) + storeClockErrorMs;
     if (!isShort && !isLong) return;
     this.#simulation.violate(
       "L08 time",
