@@ -3,7 +3,6 @@
  * its rules are in private methods, so a copy is made from the source text.
  */
 import { CommandWriter } from "../../../src/features/shared-log/storage/log/command-writer.ts";
-import { LogClock } from "../../../src/features/shared-log/storage/log/log-clock.ts";
 import { LogRequests } from "../../../src/features/shared-log/storage/log/log-requests.ts";
 import {
   LogStandby,
@@ -17,7 +16,6 @@ import { logSources } from "./mutants.ts";
 
 export const product = {
   CommandWriter,
-  LogClock,
   LogRequests,
   LogStandby,
   LogStore,

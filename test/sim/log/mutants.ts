@@ -7,7 +7,7 @@ const roots = ["command-writer", "log-requests", "log-standby", "replica", "log-
 
 export const logSources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src/features/shared-log/storage/log"),
-  roots: [...roots, "open-handle", "log-clock"],
+  roots: [...roots, "open-handle"],
   isCopied: (file) => !file.includes("/"),
 };
 

@@ -7,11 +7,9 @@ import type {
 } from "../../../embedded/local-options.ts";
 import type { OwnerAccess } from "../../../embedded/owner-link.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
-import { SystemClock } from "../../../platform/clock.ts";
 import type { SharedLog } from "../../../ports/shared-log.ts";
 import { type StoreFailure, storeFailureIn } from "../../../ports/store.ts";
 import type { LogUrl } from "../../../storage/store-url.ts";
-import { LogClock } from "../storage/log/log-clock.ts";
 import type { OpenLogOptions } from "../storage/log/log-ports.ts";
 import { LogOwnerLink } from "./log-owner-link.ts";
 import { OutageWatch } from "./outage-watch.ts";
@@ -32,8 +30,7 @@ export function linkToLog(
   const outages = new OutageWatch(clock, (text, isWarning) =>
     say(isWarning ? "LOCKD_STORE_UNAVAILABLE" : "LOCKD_STORE_AVAILABLE", text, isWarning),
   );
-  const logClock = new LogClock(options.log?.ports?.machine ?? new SystemClock());
-  const ports = { outages, clock: logClock, ...options.log?.ports };
+  const ports = { outages, kept: {}, ...options.log?.ports };
   const log: OpenLogOptions = { ...options.log, ports };
   const access: OwnerAccess = async (endpoint) => ({
     ...options.owner,

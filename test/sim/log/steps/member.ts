@@ -57,7 +57,7 @@ export class Member {
       { machine, random: this.#random, times: logTimes },
     );
     // As in `linkToLog`, the clock outlives each opening of the store.
-    const withClock = { ...ports, clock: new code.LogClock(machine) };
+    const withClock = { ...ports, kept: {} };
     this.#newNode = () => ({
       requests: new code.LogRequests(withClock),
       replica: new code.MemoryReplica(),

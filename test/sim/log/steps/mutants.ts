@@ -17,7 +17,7 @@ export const stepsMutants: readonly StepsMutant[] = [
   {
     name: "each opening of the log has a new clock",
     property: "S1 one holder",
-    patches: [["log-requests", "ports.clock ?? ", ""]],
+    patches: [["log-requests", "ports.kept?.clock ?? ", ""]],
   },
   {
     name: "a step counts as the owner's silence",

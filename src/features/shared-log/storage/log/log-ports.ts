@@ -67,8 +67,8 @@ export interface LogPorts {
   /** Undefined if the service has none. */
   readonly channels?: Channels | undefined;
   readonly machine: MachineClock;
-  /** For a process that opens the log again and again, and must remember the clock's steps. */
-  readonly clock?: LogClock | undefined;
+  /** Keeps the clock, with its steps, from one node of a process without a server to the next. */
+  readonly kept?: { clock?: LogClock } | undefined;
   readonly random: Random;
   readonly telemetry: Telemetry;
   /** Keeps the process alive, unlike the clock's timers. Rejects when the signal aborts. */

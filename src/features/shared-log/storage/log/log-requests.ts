@@ -46,7 +46,8 @@ export class LogRequests {
 
   constructor(ports: LogPorts) {
     this.ports = ports;
-    this.clock = ports.clock ?? new LogClock(ports.machine);
+    this.clock = ports.kept?.clock ?? new LogClock(ports.machine);
+    if (ports.kept !== undefined) ports.kept.clock = this.clock;
   }
 
   /** An object's name in messages. */
