@@ -133,7 +133,14 @@ export const rotatedGroups = [
   },
   { files: ["test/e2e/island-certificates.test.ts", "test/docs/backup.test.ts"], minutes: 3 },
   { files: ["test/e2e/island-changes.test.ts", "test/docs/quickstart-remote.test.ts"], minutes: 3 },
-  { files: ["test/e2e/vanished-programs.test.ts"], minutes: 1 },
+  {
+    files: [
+      "test/e2e/postgres-cuts.test.ts",
+      "test/e2e/postgres-waking.test.ts",
+      "test/e2e/vanished-programs.test.ts",
+    ],
+    minutes: 4,
+  },
   { files: ["test/docs/bundlers.test.ts"], minutes: 3 },
   { files: ["test/runtimes/runtimes.test.ts"], minutes: 1 },
 ];
