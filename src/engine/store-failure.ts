@@ -4,6 +4,7 @@ import { failure, LockdError } from "../api/errors.ts";
 import type { Pacer } from "../ports/scan-scheduler.ts";
 import {
   type BatchStep,
+  type BodyStream,
   type NamedObject,
   type ObjectStream,
   type PageOptions,
@@ -31,6 +32,19 @@ const codeOfKind: Readonly<Record<StoreFailureKind, ErrorCode>> = {
 export function engineErrorOf(error: unknown): unknown {
   if (!(error instanceof StoreFailure)) return error;
   return failure(codeOfKind[error.kind], error.message, { cause: error });
+}
+
+/** The body for a caller. A store may fail in the midst of it, long after the call has returned. */
+export function withEngineErrors(body: BodyStream): BodyStream {
+  async function* read(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    try {
+      yield* chunks;
+    } catch (error) {
+      throw engineErrorOf(error);
+    }
+  }
+  const lent = () => read(body.lent?.() ?? body);
+  return { [Symbol.asyncIterator]: () => read(body), lent, close: () => body.close() };
 }
 
 /** True when one stored object is damaged, or of a format that is not known: others may be fine. */

@@ -12,7 +12,7 @@ import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { listLimitMax, type NamedObject, type ObjectStream } from "../../ports/store.ts";
 import { also, type Decision, remove, type View, type Write } from "../records/decision.ts";
 import { type Discard, writeOrDiscard } from "../records/garbage.ts";
-import { callStore, unlessDamaged } from "../store-failure.ts";
+import { callStore, unlessDamaged, withEngineErrors } from "../store-failure.ts";
 import { bodyAgeCheck } from "../sweep/orphans.ts";
 import { toSeconds } from "../time/seconds.ts";
 import {
@@ -63,7 +63,8 @@ export async function showLetter(
   const letter = describeLetter(found);
   const { location } = found.message.payload;
   if (location.kind === "inline") return { letter, payload: location.bytes };
-  return { letter, payload: (await openPayload(deps, found, location.name)).body };
+  const { body } = await openPayload(deps, found, location.name);
+  return { letter, payload: withEngineErrors(body) };
 }
 
 export function redriveLetters(

@@ -1,4 +1,5 @@
 import type { Delivery } from "../../api/queues.ts";
+import { withEngineErrors } from "../store-failure.ts";
 import { toSeconds } from "../time/seconds.ts";
 import type { MessageLocator } from "./message.ts";
 import type { CheckedDequeue } from "./requests.ts";
@@ -13,7 +14,7 @@ export function deliveryOf(
   opened?: Lookups["payload"],
 ): Delivery {
   const { payload } = message;
-  const body = typeof opened === "object" ? opened.body : noBytes;
+  const body = typeof opened === "object" ? withEngineErrors(opened.body) : noBytes;
   const endUnix = toSeconds(message.notVisibleUntilMs);
   return {
     namespace: at.namespace,

@@ -97,9 +97,17 @@ export class EngineLife {
   #front(partOf: (engine: Engine) => object): object {
     const get = (_: object, name: string): unknown => {
       if (groups.has(name)) return this.#front((engine) => Reflect.get(engine, name));
-      return async (...args: unknown[]) => {
+      return async (...args: unknown[]): Promise<unknown> => {
         const { engine, store } = await callStore(() => this.#caughtUp(byHolder.has(name)));
-        const result = await (partOf(engine) as Methods)[name]?.(...args);
+        let result: unknown;
+        try {
+          result = await (partOf(engine) as Methods)[name]?.(...args);
+        } catch (error) {
+          // A command that has fallen behind a checkpoint opens the log again, and goes on waiting.
+          const isReplaced = this.#dependencies.cluster.isAtRest && store.log.ended.aborted;
+          if (!isReplaced || Object(error).code !== "shutdown_draining") throw error;
+          return await (get(_, name) as Methods[string])(...args);
+        }
         if (name !== "sweep") return result;
         // A long pause closes the engine, and only the shared sweep remembers orphans beyond that.
         if (this.#dependencies.cluster.isAtRest) await engine.takeSweepTurn();

@@ -7,7 +7,7 @@ import { normalizeNamespace } from "../../../api/names.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
 import { type Discard, writeOrDiscard } from "../../records/garbage.ts";
-import { callStore } from "../../store-failure.ts";
+import { callStore, withEngineErrors } from "../../store-failure.ts";
 import {
   type CheckedKey,
   type CheckedRead,
@@ -145,7 +145,8 @@ export class EngineAttachments implements api.Attachments {
       const entry = (await this.#entries(read)).find((one) => isSelected(selector, one));
       if (entry === undefined) break;
       const opened = await callStore(() => store.getStream(entry.object));
-      if (opened !== undefined) return { attachment: infoOf(entry), body: opened.body };
+      if (opened !== undefined)
+        return { attachment: infoOf(entry), body: withEngineErrors(opened.body) };
       // The payload may have been replaced between the two reads: try again.
     }
     throw failure("attachment_not_found", `${request.key} has no attachment "${wanted}" here`);

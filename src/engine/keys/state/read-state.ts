@@ -3,7 +3,7 @@ import { failure } from "../../../api/errors.ts";
 import type { GetRequest, StateResult } from "../../../api/lockd.ts";
 import type { EnginePorts } from "../../../ports/engine-ports.ts";
 import { stateOpenAttemptsMax } from "../../limits.ts";
-import { callStore } from "../../store-failure.ts";
+import { callStore, withEngineErrors } from "../../store-failure.ts";
 import { type CheckedRead, checkGet } from "../checked-requests.ts";
 import { absentRecord, type KeyRecord, recordName, type StoredState } from "../key-record.ts";
 import type { KeyRepository } from "../key-repository.ts";
@@ -51,7 +51,7 @@ export async function readState(deps: ReadDependencies, raw: GetRequest): Promis
     const { location } = state;
     if (location.kind === "inline") return { ...base, body: location.bytes };
     const opened = await callStore(() => deps.store.getStream(location.name));
-    if (opened !== undefined) return { ...base, body: opened.body };
+    if (opened !== undefined) return { ...base, body: withEngineErrors(opened.body) };
     // The state may have been replaced between the two reads: try again.
     if (attempt + 1 >= stateOpenAttemptsMax) {
       const code = staged ? "staged_state_missing" : "store_corrupt";
