@@ -68,6 +68,18 @@ test.each([
   expect(await client.call("queue.ack", claim)).toMatchObject({ acked: true });
 });
 
+test("a lease that was granted just before the wait ended is sent", async () => {
+  const { client, lockd } = await served();
+  const acquire = lockd.acquire.bind(lockd);
+  vi.spyOn(lockd, "acquire").mockImplementation(async (request, call) => {
+    const lease = await acquire(request, call);
+    staySilent(30);
+    return lease;
+  });
+  const granted = await client.call("acquire", { ...held, key: "free" });
+  expect(granted).toMatchObject({ owner: "w", fencing_token: 1 });
+});
+
 test("a watch and the wait for a job's outcome go on", async () => {
   const { client, lockd } = await served();
   const { messageId } = await lockd.queues.enqueue({ queue: "q" }, Buffer.from("x"));
