@@ -60,6 +60,16 @@ test.for([
   expect(await attemptMsOf(words)).toBe(500);
 });
 
+test("a standby that forwards tries an address of the owner for 500 ms", async () => {
+  const text = `import { OwnerForwarder } from "${checkout}/src/features/shared-log/server/forwarder.ts";
+    import { SystemClock } from "${checkout}/src/platform/clock.ts";
+    const { signal: replaced } = new AbortController();
+    const owner = { endpoints: ["http://localhost:9"], writer: "w", replaced };
+    const forwarder = new OwnerForwarder({ clock: new SystemClock() });
+    await forwarder.forward({ request: { headers: {} } }, {}, { owner });`;
+  expect(await attemptMsOf(["--input-type=module", "--eval", text])).toBe(500);
+});
+
 test("a time that the user or the program has chosen wins", async () => {
   const flag = "--network-family-autoselection-attempt-timeout";
   const words = command("get k -s http://localhost:9");

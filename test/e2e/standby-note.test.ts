@@ -4,10 +4,8 @@ import { leaseResponse } from "../client/transports/http/http-fixture.ts";
 import { failed, ok, ScriptedServer, type Step } from "../support/scripted-server.ts";
 import { Sandbox } from "./sandbox.ts";
 
-const passive = failed(503, "node_passive", {
-  detail: "the store is owned by http://a:9341",
-  retry_after_seconds: 1,
-});
+const detail = "the store is owned by http://a:9341";
+const passive = failed(503, "node_passive", { detail, retry_after_seconds: 1 });
 const held = failed(409, "waiting");
 
 /** The stderr of an acquire that gets these responses, and then its lease. */
@@ -45,6 +43,11 @@ test("it names the standby and the owner once, also in the midst of a wait", asy
     stderrAfter([held, passive, passive]),
   ]);
   expect(outputs.map(notesIn)).toEqual([[note], [note]]);
+});
+
+test("it names the standby before the first pause, which may last a whole lease", async () => {
+  const refusal = failed(503, "node_passive", { detail, retry_after_seconds: 2 });
+  expect(notesIn(await stderrAfter([refusal]))).toEqual([note]);
 });
 
 test("it says nothing of a standby beside JSON, or for a held key", async () => {
