@@ -46,6 +46,18 @@ test("the longest lease counts, also in a further database", async (context) => 
   expect(found).toEqual(["10 8 91 725000", "10 8 91 725000"]);
 });
 
+test("a lease in another store counts too", async (context) => {
+  const { shop, pool } = await opened(context);
+  await using west = await openLockd({ store: "mem://" });
+  const shopInWest = await west.postgres(pool);
+  const found = await shop.transaction(async (tx) => {
+    await tx.acquire({ key: "k", ttlMs: 60_000 });
+    await tx.on(shopInWest).acquire({ key: "k", ttlMs: 600_000 });
+    return await tx.sql(shown);
+  });
+  expect(found).toBe("10 8 91 725000");
+});
+
 test("a consumer's transaction follows the lease of its message", async (context) => {
   const { shop, lockd } = await opened(context);
   await lockd.enqueue("jobs", "a");

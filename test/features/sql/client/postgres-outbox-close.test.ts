@@ -1,6 +1,7 @@
 /** What closing a client does with its rows in the outbox, on a real PostgreSQL. */
 import { expect, type TestContext, test, vi } from "vitest";
 import { internalsOf } from "../../../../src/client/client.ts";
+import { postgresAdapter } from "../../../../src/features/sql/client/postgres/adapter.ts";
 import { openLockd } from "../../../../src/index.ts";
 import { pause } from "../../../../src/platform/pause.ts";
 import { openTestLockd } from "../../../../src/testing/testing.ts";
@@ -37,6 +38,27 @@ test("leases are released first, and closeTimeoutMs ends the forwarding", async 
   expect([await warnedAtRelease, warnings]).toEqual([0, ["client.outbox.delayed"]]);
   const text = /left (up to )?2 messages in lockd.outbox.*: closeTimeoutMs ended a call/;
   expect(messages).toEqual([expect.stringMatching(text)]);
+});
+
+test("closeTimeoutMs also ends the deletion of outcome rows", async (context) => {
+  const pool = (await freshDatabase(context)).pool();
+  const adapter = await postgresAdapter(pool);
+  const clock = new ManualClock();
+  const lockd = await openLockd({ store: "mem://", clock, closeTimeoutMs: 500 });
+  context.onTestFinished(() => lockd.close());
+  const forget = vi.spyOn(adapter, "forget").mockReturnValue(new Promise(() => {}));
+  const shop = await lockd.database(adapter);
+  await shop.transaction(async (tx) => {
+    await tx.enqueue("mails", "x");
+    await tx.sql((db) => db.query("SELECT 1"));
+  });
+  const closed = vi.fn();
+  void shop.close().then(closed);
+  await clock.advance(499);
+  expect([forget.mock.calls.length, closed.mock.calls.length]).toEqual([1, 0]);
+  await clock.advance(1);
+  expect.soft(closed).toHaveBeenCalled();
+  await clock.advance(5_000);
 });
 
 test("only this program's waiting rows are counted", async (context) => {

@@ -3,7 +3,8 @@ import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type pg from "pg";
-import { expect, expectTypeOf, test, vi } from "vitest";
+import { expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
+import { PoolConnections } from "../../../../src/features/sql/client/postgres/connections.ts";
 import { databaseFailure } from "../../../../src/features/sql/platform/failures.ts";
 import { openPool } from "../../../../src/features/sql/platform/pool.ts";
 import { openLockd } from "../../../../src/index.ts";
@@ -25,6 +26,20 @@ test("waiters for a prepared row leave a connection for its commit", async (cont
     });
   await Promise.all(Array.from({ length: 16 }, sell));
   expect(await second.query("TABLE stock")).toEqual([{ sold: 16 }]);
+});
+
+test.each([
+  [{}, 15],
+  [{ connectionString: "postgres://db/shop?connect_timeout=5" }, 15],
+  [{ connectionString: "postgres://db/shop?connect_timeout=60" }, 60],
+  [{ connectionTimeoutMillis: 40_000 }, 40],
+])("lockd waits for a connection of a pool with %j for %i s", async (options, seconds) => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const pool = { options, listenerCount: () => 1, connect: () => new Promise(() => {}) };
+  const failed = new PoolConnections(pool as never, 15_000).alone(["SELECT 1"]).catch(String);
+  await vi.advanceTimersByTimeAsync(60_000);
+  expect(await failed).toContain(`has not responded within ${seconds} s`);
 });
 
 /** The name of the session, or the text of the failure. */
