@@ -48,6 +48,20 @@ test("text from a server cannot move the terminal's cursor", () => {
   expect(text.split("\n")).toHaveLength(3);
 });
 
+test.each([
+  { decider: "shop", fingerprint: "old", isCopy: true },
+  { decider: "shop", fingerprint: "new", isCopy: false },
+  { decider: "shop", fingerprint: undefined, isCopy: false },
+  { decider: "billing", fingerprint: "old", isCopy: false },
+])("shop at new is a copy of $decider at $fingerprint: $isCopy", ({ isCopy, ...awaited }) => {
+  const checked = { decider: "shop", fingerprint: "new" };
+  const { findings } = diagnosisOf([
+    { ...warnFinding("transactions", "a waits", "settle it"), database: awaited },
+    { ...okFinding("postgres schema", "usable"), database: checked },
+  ]);
+  expect(findings[0]?.fix).toMatch(isCopy ? /--take-over/ : /^settle it$/);
+});
+
 test("the minimum Node.js version is that of package.json", () => {
   const file = path.join(import.meta.dirname, "../../../../../package.json");
   const { engines } = JSON.parse(readFileSync(file, "utf8")) as { engines: { node: string } };
