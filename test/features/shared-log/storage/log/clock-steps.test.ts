@@ -99,6 +99,20 @@ test("a waiting consumer gets the message whose write shows the step", async () 
   });
 });
 
+test("a subscriber gets its next message from the ack whose write shows the step", async () => {
+  const log = new TimedLog();
+  const { queues } = log.engine(await log.run(() => log.owner()));
+  await log.run(async () => {
+    await queues.enqueue({ queue: "q" }, body);
+    const second = await queues.enqueue({ queue: "q" }, body);
+    const stream = await queues.subscribe({ queue: "q", owner: "w" });
+    const { value: first } = await stream[Symbol.asyncIterator]().next();
+    log.storeAheadMs = 120_000;
+    const { next } = await queues.ackMany({ queue: "q", messages: [{ ...first, next: true }] });
+    expect(next).toMatchObject([{ delivery: { messageId: second.messageId } }]);
+  });
+});
+
 test.each([
   { dedupeWindowSeconds: 3_600, isDuplicate: true },
   { dedupeWindowSeconds: 3_601, isDuplicate: false },
