@@ -15,9 +15,9 @@ export interface OutboxMutant {
   readonly patches: readonly Patch[];
 }
 
-const [forwarder, rows] = ["forwarder", "outbox-rows"].map(
+const [forwarder, rows, sending] = ["forwarder", "outbox-rows", "send-rows"].map(
   (file) => `features/sql/client/outbox/${file}`,
-) as [string, string];
+) as [string, string, string];
 
 export const outboxMutants: readonly OutboxMutant[] = [
   {
@@ -33,12 +33,12 @@ export const outboxMutants: readonly OutboxMutant[] = [
   {
     name: "a queue goes on after a failed batch",
     property: "order",
-    patches: [[forwarder, "throw refusal;", "continue;"]],
+    patches: [[sending, "throw refusal;", "continue;"]],
   },
   {
     name: "any failure sets a row aside",
     property: "no loss",
-    patches: [[forwarder, "!isBadMessage(refusal)", "false"]],
+    patches: [[sending, "!isBadMessage(refusal)", "false"]],
   },
   {
     name: "closing gives up while its rows move",
@@ -48,6 +48,6 @@ export const outboxMutants: readonly OutboxMutant[] = [
   {
     name: "closing does not report the rows that it cannot count",
     property: "close reports",
-    patches: [[forwarder, "counted ?? this.#unsent", "counted ?? 0"]],
+    patches: [[forwarder, "counted ?? this.#own.unsent", "counted ?? 0"]],
   },
 ];

@@ -18,7 +18,7 @@ import { keepAwake, withinGrace } from "../../../../platform/pause.ts";
 import { describeFailure } from "../../../../platform/text.ts";
 import { pause } from "../../../../ports/clock.ts";
 import type { LeftRows } from "./outbox-advice.ts";
-import { messageOf, type NewRow } from "./outbox-rows.ts";
+import type { NewRow } from "./outbox-rows.ts";
 import type {
   ClaimedRow,
   ClaimOutcome,
@@ -26,6 +26,8 @@ import type {
   OutboxGroup,
   OutboxTable,
 } from "./outbox-table.ts";
+import { OwnRows } from "./own-rows.ts";
+import { sendRows } from "./send-rows.ts";
 import { addressesOf } from "./store-addresses.ts";
 import { OtherStores } from "./stranded-rows.ts";
 
@@ -44,10 +46,6 @@ const roundMsMin = 20;
 
 /** Milliseconds that a transaction is given to commit before the first question. */
 const commitMs = 3;
-
-/** Transactions that are older are left to the search, and those beyond this many forgotten. */
-const watchedMsMax = 60_000;
-const watchedMax = 1_000;
 
 /** Milliseconds for which a store's id is trusted: too few to start another server in its place. */
 const identifiedMsMax = 200;
@@ -82,9 +80,9 @@ type SentRows = Record<"own" | "others", number>;
 /**
  * `write` works in every state. The loop `#run`, which `start` begins, is in one of these:
  *
- * - Idle: `#watched` has no recent transaction. The loop sleeps until the next search, or until
+ * - Idle: `#own` watches no recent transaction. The loop sleeps until the next search, or until
  *   `write` wakes it. A search asks for the store's id again, and retries the queues in `#skipped`.
- * - Watching: `#watched` has transactions in which this program wrote rows. The loop polls, and
+ * - Watching: `#own` watches transactions in which this program wrote rows. The loop polls, and
  *   keeps the process alive. A transaction is dropped when it has ended and a claim has left no
  *   rows. One too many is dropped too, and a search finds its rows.
  * - Outage: the store or the database has failed. The loop tries a search every `retryMs`.
@@ -107,13 +105,9 @@ export class Forwarder {
   readonly #enqueues: EnqueueBatches;
   readonly #addresses: readonly string[];
   readonly #name: string;
-  #written = 0;
-  /** At most this many rows of this program wait. Some may be rolled back, or sent by others. */
-  #unsent = 0;
+  readonly #own: OwnRows;
   #finishedRounds = 0;
   readonly #sent: SentRows = { own: 0, others: 0 };
-  /** True once `#watched` has lost a transaction that may still be open. */
-  #hasForgotten = false;
   /** For `close`: what has held up its rows since the last search, and who was called last. */
   #obstacle: string | undefined;
   #awaited: "the store" | "the database" = "the database";
@@ -126,8 +120,6 @@ export class Forwarder {
    * its own rows go there like its other calls, but those of other programs do not.
    */
   readonly #usedStores = new Set<string>();
-  /** The transactions whose rows are awaited, with the time of their last row, oldest first. */
-  readonly #watched = new Map<string, number>();
   /** The queues that have failed since the last search, and why. They must not hold up the rest. */
   readonly #skipped = new Map<string, string>();
   readonly #logged = new Set<string>();
@@ -144,6 +136,7 @@ export class Forwarder {
     this.#enqueues = new EnqueueBatches(deps.lockd, deps.clock);
     this.#addresses = addressesOf(deps.place);
     this.#name = mintTxnId(deps.clock.wallMs());
+    this.#own = new OwnRows(this.#name);
   }
 
   /** The names under which rows wait for this program's store; the best one is first. */
@@ -162,14 +155,8 @@ export class Forwarder {
   async write(db: unknown, row: NewRow): Promise<void> {
     const [store = this.#name] = this.stores;
     this.#usedStores.add(store);
-    this.#written += 1;
-    const id = `${this.#name}-${this.#written}`;
-    const transaction = await this.table.insert(db, { ...row, id, store });
-    this.#unsent += 1;
-    this.#watched.delete(transaction);
-    this.#watched.set(transaction, this.#deps.clock.monotonicMs());
-    const [oldest = ""] = this.#watched.keys();
-    if (this.#watched.size > watchedMax) this.#hasForgotten = this.#watched.delete(oldest);
+    const transaction = await this.table.insert(db, { ...row, id: this.#own.nextId(), store });
+    this.#own.add(transaction, this.#deps.clock.monotonicMs());
     if (!this.#wake.signal.aborted) this.#wake.abort();
   }
 
@@ -228,7 +215,7 @@ export class Forwarder {
     const counted =
       (await within(tidyMsMax, last)) &&
       (await within(tidyMsMax, this.table.countOwn(this.#name)).catch(() => undefined));
-    const count = counted ?? this.#unsent;
+    const count = counted ?? this.#own.unsent;
     return count > 0 ? { count, isExact: counted !== undefined, cause } : undefined;
   }
 
@@ -236,8 +223,8 @@ export class Forwarder {
   async #forwardOwn(): Promise<true> {
     await this.#loop;
     const isOpen = (): boolean => !this.#closed.signal.aborted;
-    for (let before = Infinity; this.#needsLastRound && this.#unsent < before && isOpen(); ) {
-      before = this.#unsent;
+    for (let before = Infinity; this.#needsLastRound && this.#own.unsent < before && isOpen(); ) {
+      before = this.#own.unsent;
       try {
         await this.#beginSearch();
         for (let canGoOn = true; canGoOn && isOpen(); ) {
@@ -255,11 +242,11 @@ export class Forwarder {
   }
 
   get #needsLastRound(): boolean {
-    return this.#mayHaveOwnRows || this.#unsent > 0;
+    return this.#mayHaveOwnRows || this.#own.unsent > 0;
   }
 
   get #mayHaveOwnRows(): boolean {
-    return this.#watched.size > 0 || (this.#written > 0 && this.#skipped.size > 0);
+    return this.#own.watched.length > 0 || (this.#own.hasWritten && this.#skipped.size > 0);
   }
 
   async #run(): Promise<void> {
@@ -296,7 +283,7 @@ export class Forwarder {
   async #waitForWork(lastRoundMs: number, searchAtMs: number): Promise<void> {
     const { clock } = this.#deps;
     const nowMs = clock.monotonicMs();
-    const newestMs = [...this.#watched.values()].findLast((ms) => nowMs - ms <= watchedMsMax);
+    const newestMs = this.#own.newestMs(nowMs);
     if (this.#closing.signal.aborted) return;
     this.#wake = new AbortController();
     if (newestMs === undefined)
@@ -349,7 +336,7 @@ export class Forwarder {
       formerStores: [...this.#usedStores].filter((store) => !stores.includes(store)),
       skipped,
       ignoresClaims,
-      transactions: [...this.#watched.keys()],
+      transactions: this.#own.watched,
     });
     const canGoOn = hasMore && rows.length > 0;
     const round: Round = { forwarded: [], refused: [], returned: [], failures: [], canGoOn };
@@ -367,22 +354,19 @@ export class Forwarder {
       await Promise.all([...queues].map(([queue, ofQueue]) => this.#send(queue, ofQueue, round)));
       this.#awaited = "the database";
       await this.table.finish(this.#name, round);
-      const finished = [...round.forwarded, ...round.refused].filter(this.#isOwn);
       // A round of `forwardAll` may overlap with one of the loop, and have the same rows.
       if (this.#finishedRounds === finishedBefore)
-        this.#unsent = Math.max(0, this.#unsent - finished.length);
+        this.#own.finish([...round.forwarded, ...round.refused]);
       this.#finishedRounds += 1;
     }
     for (const { id, namespace, queue, error } of round.refused) {
       this.#deps.logger.warn("client.outbox.refused", { id, namespace, queue, error });
     }
-    if (!hasMore) for (const name of ended) this.#watched.delete(name);
+    if (!hasMore) this.#own.unwatch(ended);
     const hasLeftRows = hasMore || skipped.length + round.returned.length > 0;
-    if (!hasLeftRows && !this.#mayHaveOwnRows && !this.#hasForgotten) this.#unsent = 0;
+    if (!hasLeftRows && !this.#mayHaveOwnRows) this.#own.noteEmptyOutbox();
     return round;
   }
-
-  readonly #isOwn = ({ id }: ClaimedRow): boolean => id.startsWith(this.#name);
 
   /** Sends the rows of one queue in their order, up to the first failure that may pass. */
   async #send(queue: string, rows: readonly ClaimedRow[], round: Round): Promise<void> {
@@ -391,33 +375,21 @@ export class Forwarder {
     const left = new Set(rows);
     const done = (row: ClaimedRow, refusal?: unknown): void => {
       left.delete(row);
-      this.#sent[this.#isOwn(row) ? "own" : "others"] += 1;
+      this.#sent[this.#own.includes(row) ? "own" : "others"] += 1;
       if (refusal === undefined) round.forwarded.push(row);
       else round.refused.push({ ...row, error: describeFailure(refusal).detail });
     };
     try {
-      const messages = rows.flatMap((row) => {
-        const message = messageOf(row, { knowsSourceIds: !this.#isOldServer });
-        if ("request" in message) return [{ ...message, row }];
-        done(row, message.refusal);
-        return [];
-      });
       const limit = new CallLimit(clock, { ...withoutRestartWait, signal: this.#closed.signal });
-      for (const batch of enqueues.split(messages)) {
-        for await (const sent of enqueues.inOrder(batch, limit)) {
-          const refusal = "error" in sent ? sent.error : undefined;
-          if ("error" in sent && !isBadMessage(refusal)) throw refusal;
-          for (const { row } of sent.messages) done(row, refusal);
-        }
-      }
+      await sendRows(rows, { enqueues, limit, knowsSourceIds: !this.#isOldServer, done });
     } catch (error) {
       this.#skipped.set(queue, describeFailure(error).detail);
-      if (rows.some(this.#isOwn)) this.#obstacle = this.#skipped.get(queue);
+      if (rows.some(this.#own.includes)) this.#obstacle = this.#skipped.get(queue);
       // Another program may have the right that this one lacks, but not for this one's own rows.
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
       if (!isForbidden) round.failures.push(error);
       for (const row of left) {
-        if (isForbidden && this.#isOwn(row)) done(row, error);
+        if (isForbidden && this.#own.includes(row)) done(row, error);
         else round.returned.push(row);
       }
     }
@@ -447,10 +419,4 @@ export class Forwarder {
       this.#deps.logger.warn(event, { error: String(error) });
     }
   }
-}
-
-/** True if the store will never take the message as it is. */
-function isBadMessage(error: unknown): boolean {
-  if (!(error instanceof LockdApiError) || error.outcomeUnknown) return false;
-  return error.status === 400 || error.status === 413;
 }
