@@ -78,3 +78,19 @@ test("the schema outlasts a RESET, and yields to a path in the options", async (
   expect((await reset.ended).stdout).toContain('"staging"');
   expect((await own.ended).stdout).toContain('"own"');
 });
+
+test("a run keeps probing behind a pooler, and with the URL's own keep-alive", async (context) => {
+  const shop = await Shop.open(context);
+  const pooler = await (await sharedPostgres(context)).pooler(context);
+  context.onTestFinished(() => pooler.stop());
+  shop.env.NODE_OPTIONS = `--import=${import.meta.resolve("./record-keep-alive.mjs")}`;
+  const settingsWith = async (url: string) => {
+    const { stderr } = await shop.supervise("run k", "insert a", url).ended;
+    return [...new Set(stderr.match(/(?<=^keep-alive ).*/gm))];
+  };
+  const direct = shop.db.bareUrl;
+  expect(await settingsWith(direct)).toEqual(["after 10000 ms", "after 65000 ms", "off"]);
+  expect(await settingsWith(shop.db.at(pooler.port).bareUrl)).toEqual(["after 10000 ms"]);
+  expect(await settingsWith(`${direct}?keepalives_idle=7`)).toEqual(["after 7000 ms"]);
+  expect(await settingsWith(`${direct}?keepalives=0`)).toEqual([]);
+});
