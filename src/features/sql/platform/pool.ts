@@ -8,22 +8,29 @@ import type { Client, Pool, PoolConfig } from "pg";
 import { connectOptions } from "../../../platform/connect-options.ts";
 import { Connector } from "./connector.ts";
 
-export interface PoolOptions extends Omit<PoolConfig, "connectionTimeoutMillis"> {
+export interface PoolOptions extends Omit<PoolConfig, "connectionTimeoutMillis" | "stream"> {
   /** Where `PGPASSWORD` and the like are looked up. Default: the process's environment. */
   readonly env?: NodeJS.ProcessEnv | undefined;
   /** Where statements look for a table first. */
   readonly schema?: string | undefined;
+  /** Gets each socket before it connects. */
+  readonly onSocket?: (socket: Socket) => void;
 }
 
 /** Loads `pg`. The pool connects when it is first used. @throws UsageError */
 export async function openPool(text: string, options: PoolOptions = {}): Promise<Pool> {
-  const { env = process.env, schema, ...overrides } = options;
+  const { env = process.env, schema, onSocket, ...overrides } = options;
   const connector = new Connector(text, env, schema);
   const pg = await import("./pg-sdk.ts");
+  const stream = (): Socket => {
+    const socket = new DatabaseSocket();
+    onSocket?.(socket);
+    return socket;
+  };
   const connect = () =>
     connector.connect((config) => {
       if (pool.ending) throw new Error("Connection terminated");
-      return new pg.Client({ ...config, ...overrides, stream: () => new DatabaseSocket() });
+      return new pg.Client({ ...config, ...overrides, stream });
     });
   const Client = new Proxy(pg.Client, { construct: () => deferredClient(connect) });
   // These clients ignore `connectionString`. lockd reads `connect_timeout` there, as of any pool.

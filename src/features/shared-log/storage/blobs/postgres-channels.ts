@@ -3,7 +3,7 @@
  * it is a transaction of its own, which writes nothing and waits for no disk or standby. Listeners
  * share an advisory lock, by which a sender sees whether to notify at all.
  */
-import { Socket } from "node:net";
+import { addAbortSignal } from "node:stream";
 import type { PoolClient } from "pg";
 import { SystemClock } from "../../../../platform/clock.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
@@ -61,8 +61,11 @@ export class PostgresChannels implements Channels {
   ): Promise<ListenRefusal | undefined> {
     const lost = new AbortController();
     const ended = AbortSignal.any([signal, lost.signal]);
-    const stream = (): Socket => new Socket({ signal: ended }).unref();
-    const pool = await openPool(this.#url.connection, { max: 1, stream, env: this.#settings.env });
+    const pool = await openPool(this.#url.connection, {
+      max: 1,
+      onSocket: (socket) => addAbortSignal(ended, socket.unref()),
+      env: this.#settings.env,
+    });
     const ask = (client: PoolClient, text: string) => {
       const timer = this.#clock.schedule(stallMsDefault, () => lost.abort());
       return client.query(text).finally(() => timer.cancel());

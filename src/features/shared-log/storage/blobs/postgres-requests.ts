@@ -3,7 +3,7 @@
  * A missing table counts as empty. Once this instance has seen the table, its absence is a failure,
  * because the log must not continue in a new table that lacks the earlier frames.
  */
-import { Socket } from "node:net";
+import type { Socket } from "node:net";
 import type { Pool, PoolClient, QueryResultRow } from "pg";
 import { UsageError } from "../../../../api/usage-error.ts";
 import { connectTimeoutMsOf, isDurableWithoutFsync } from "../../../../platform/postgres-url.ts";
@@ -184,16 +184,14 @@ export class PostgresRequests {
   }
 
   async #connect(lane: Lane): Promise<PoolClient> {
-    const stream = (): Socket => {
-      const socket = new Socket().on("close", () => this.#sockets.delete(socket));
-      this.#sockets.add(socket);
-      return socket;
+    const onSocket = (socket: Socket): void => {
+      this.#sockets.add(socket.on("close", () => this.#sockets.delete(socket)));
     };
     const pool =
       this.#pools.get(lane) ??
       openPool(this.#url.connection, {
         max: connectionsMax[lane],
-        stream,
+        onSocket,
         env: this.#settings.env,
       });
     this.#pools.set(lane, pool);
