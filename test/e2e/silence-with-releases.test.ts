@@ -51,10 +51,17 @@ test.each(currentAndReleases)("the waiters and workers of %s are served", async 
   await until(allWait);
 
   vi.advanceTimersByTime(35_000);
-  await until(() => abandoned === 4);
+  await until(() => abandoned === 3);
   await until(allWait);
   await Promise.all([lockd.release(lease), send("jobs"), send("single")]);
   expect(await waits).toEqual(["unlimited", "limited", 1]);
   await until(() => attempts.length === 2);
   expect({ attempts, errors }).toEqual({ attempts: [1, 1], errors: [] });
+
+  // The worker is still on the WebSocket, where its next silence is noticed too.
+  const subscribe = vi.spyOn(lockd.queues, "subscribe");
+  await until(() => {
+    vi.advanceTimersByTime(35_000);
+    return subscribe.mock.calls.length > 0;
+  });
 });

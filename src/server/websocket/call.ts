@@ -11,6 +11,7 @@ import { type AnyFields, type Json, writeFields } from "../../api/operations/fie
 import { keepsCaseHeader, keyCalls } from "../../api/operations/keys.ts";
 import type { AnyOperation } from "../../api/operations/operation.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
+import type { DequeueRequest } from "../../api/queues.ts";
 import {
   type MessageContext,
   packetBodyBytesMax,
@@ -63,11 +64,13 @@ interface CallDependencies {
  *   it.
  * - Stalled (`#stalledSince`): the window is empty, or the connection is congested. The stream goes
  *   on when there is room. It ends if the connection is retired, and fails after `breakOff`.
+ * - Suspended: a subscription of a silent client has left the engine. It is stalled until `resume`,
+ *   and then subscribes again. The client notices nothing, and so stays on the WebSocket.
  * - Ended: `session.end` has sent the last packet, which is a result, an error or the bare id.
  *
  * `cancel` may come in any state. It sets `#isCancelled` for good and aborts `signal`, but does not
- * end the call: the engine may still finish, and then its result is sent. `dismiss` is a
- * cancellation by the server, which the client learns from an error.
+ * end the call: the engine may still finish, and then its result is sent. `dismiss` aborts
+ * `signal` too. It suspends a subscription, and ends any other wait with an error.
  *
  * These always hold:
  *
@@ -91,7 +94,11 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   #name = "";
   #abort: AbortController | undefined;
   #isCancelled = false;
+  /** From `dismiss` until a subscription has left the engine. */
   #isDismissed = false;
+  #isClientSilent = false;
+  /** True once the client has been told that its stream is open. */
+  #isStreaming = false;
   /** Items of a stream that the client still has room for. */
   #window: number;
   readonly #wholeWindow: number;
@@ -121,12 +128,12 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   /** Created lazily, because most calls finish without waiting. */
   get signal(): AbortSignal {
     this.#abort ??= new AbortController();
-    if (this.#isCancelled) this.#abort.abort(new ClientGone());
+    if (this.isAbandoned) this.#abort.abort(new ClientGone());
     return this.#abort.signal;
   }
 
   get isAbandoned(): boolean {
-    return this.#isCancelled;
+    return this.#isCancelled || this.#isDismissed;
   }
 
   /** The prefix is part of a log field, so it keeps its released spelling. */
@@ -137,6 +144,10 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   /** Called when the client cancels the call or disconnects. */
   cancel(): void {
     this.#isCancelled = true;
+    this.#interrupt();
+  }
+
+  #interrupt(): void {
     this.#abort?.abort(new ClientGone());
     this.#wake?.();
   }
@@ -145,10 +156,18 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
     return !this.#isCancelled && waitingCalls.has(this.operation);
   }
 
-  /** Ends the wait of a silent client. If only its event loop was blocked, it asks again. */
+  /** Takes a silent client out of the line. Its event loop may only be blocked. */
   dismiss(): void {
     this.#isDismissed = true;
-    this.cancel();
+    this.#isClientSilent = true;
+    this.#interrupt();
+  }
+
+  /** The client has been heard from. */
+  resume(): void {
+    if (!this.#isClientSilent) return;
+    this.#isClientSilent = false;
+    this.#wake?.();
   }
 
   /** Lets a stream send `count` more items. Also wakes a waiting stream, even for 0. */
@@ -203,36 +222,67 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
         throw failure("use_http", "this server does not own its store");
       }
       // A takeover closes the connections of revoked clients, and "close" comes only later.
-      if (this.#isCancelled || this.#deps.request.socket.destroyed) throw new ClientGone();
+      if (this.isAbandoned || this.#deps.request.socket.destroyed) throw new ClientGone();
       await router.runAsOwner(observed, () => this.#execute(route, args));
       router.log.recordSuccess(operation, this, this.#status, startedAt);
     } catch (error) {
       this.fail(error);
-      router.log.recordFailure(operation, this, error, this.#isCancelled);
+      router.log.recordFailure(operation, this, error, this.isAbandoned);
     } finally {
       router.leave(slot);
     }
   }
 
-  async #execute({ form, run }: WebSocketRoute, args: unknown): Promise<void> {
+  async #execute(route: WebSocketRoute, args: unknown): Promise<void> {
+    const { form, run } = route;
     const { router, session, context } = this.#deps;
     this.operation = form.operation;
     const whole = requestOfPacket(form, args, context.optional);
     const request = joinExact(form.request, whole, context.exact_seconds) as never;
     this.parsedRequest = request;
     this.caller?.require(permissionsFor(form.operation, request));
+    if (form.streams) {
+      await this.#stream(route, request);
+      return session.end(this.id, `[${this.id}]`);
+    }
     const result = await run(router.lockd, request, this);
     this.result = result;
-    if (form.streams) await this.#relay(form.response, result as AsyncIterable<Json>);
-    if (form.streams && this.#isDismissed) throw new ClientGone();
-    const last = form.streams ? "" : `,${printJson(writeFields(form.response, result as Json))}`;
-    session.end(this.id, `[${this.id}${last}]`);
+    session.end(this.id, `[${this.id},${printJson(writeFields(form.response, result as Json))}]`);
+  }
+
+  /** Opens a stream and sends it, and does so again after each suspension. */
+  async #stream({ form, run }: WebSocketRoute, request: Pick<DequeueRequest, "waitSeconds">) {
+    // Only the first message is awaited for a limited time, and the client counts that time too.
+    const isLimited = (request.waitSeconds ?? 0) > 0;
+    do {
+      const rest = this.#isStreaming && isLimited ? { ...request, waitSeconds: 0 } : request;
+      try {
+        this.result = await run(this.#deps.router.lockd, rest as never, this);
+        await this.#relay(form.response, this.result as AsyncIterable<Json>);
+      } catch (error) {
+        if (this.#isStreaming && error instanceof LockdError && error.code === "waiting") return;
+        const isSuspended = this.#isDismissed && error instanceof ClientGone;
+        if (!isSuspended || (isLimited && !this.#isStreaming)) throw error;
+      }
+    } while (await this.#outlastSuspension());
+    if (!this.#isStreaming) throw failure("use_http", "this connection is closing");
+  }
+
+  /** True if the subscription was suspended, and its client is back and has room. */
+  async #outlastSuspension(): Promise<boolean> {
+    while (this.#isDismissed && !this.#isCancelled) {
+      this.#isDismissed = false;
+      this.#abort = undefined;
+      if (await this.#waitForWindow()) return !this.#deps.session.isRetired;
+    }
+    return false;
   }
 
   /** Sends a stream. The next item is requested only when the client has room for it. */
   async #relay(fields: AnyFields, items: AsyncIterable<Json> & Partial<Closable>): Promise<void> {
     const { session } = this.#deps;
-    session.send(`[${this.id},null]`);
+    if (!this.#isStreaming) session.send(`[${this.id},null]`);
+    this.#isStreaming = true;
     try {
       if (!(await this.#waitForWindow())) return;
       for await (const item of items) {
@@ -250,7 +300,10 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   /** Waits for room; false if the stream is to end. A slow reader must not hold up a shutdown. */
   async #waitForWindow(): Promise<boolean> {
     const { session } = this.#deps;
-    while (!this.#isCancelled && (this.#window <= 0 || session.isCongested)) {
+    while (
+      !this.isAbandoned &&
+      (this.#window <= 0 || session.isCongested || this.#isClientSilent)
+    ) {
       if (session.isRetired) return false;
       this.#stalledSince ??= performance.now();
       await new Promise<void>((resolve) => (this.#wake = resolve));
@@ -260,13 +313,13 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
       }
     }
     this.#stalledSince = undefined;
-    return !this.#isCancelled;
+    return !this.isAbandoned;
   }
 
   /** Ends the call with the HTTP error body, plus the values of HTTP's status and headers. */
   fail(cause: unknown): void {
     const { session } = this.#deps;
-    if (this.#isCancelled && !this.#isDismissed) {
+    if (this.#isCancelled) {
       session.end(this.id, `[${this.id}]`);
       return;
     }

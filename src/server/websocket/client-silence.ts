@@ -13,7 +13,7 @@ export interface WatchedClient {
   /** The bytes that it has sent so far. */
   bytesRead(): number;
   /** Its open calls that wait for a key or a message. */
-  waits(): readonly { dismiss(): void }[];
+  waits(): readonly { dismiss(): void; resume(): void }[];
   ping(): void;
 }
 
@@ -24,6 +24,7 @@ export function silenceCheckOf(client: WatchedClient): () => void {
   return () => {
     silentChecks = client.bytesRead() === bytesRead ? silentChecks + 1 : 0;
     bytesRead = client.bytesRead();
+    if (silentChecks === 0) for (const wait of client.waits()) wait.resume();
     // The library pings by itself. An earlier ping would stop TCP's probes before they end the
     // connection of a vanished client that has been sent nothing.
     if (silentChecks === silentChecksMax - 1 && client.waits().length > 0) client.ping();

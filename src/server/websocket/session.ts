@@ -71,9 +71,14 @@ class WebSocketSession implements CallSession {
     request.socket.setTimeout(idleConnectionMs).on("timeout", () => {
       if (this.#calls.size === 0) this.retire();
     });
+    const waits = () => [...this.#calls.values()].filter((call) => call.waitsInLine);
+    // A silent client has been pinged, so this comes before the next check when it runs again.
+    webSocket.on("pong", () => {
+      for (const call of waits()) call.resume();
+    });
     const checkSilence = silenceCheckOf({
       bytesRead: () => request.socket.bytesRead,
-      waits: () => [...this.#calls.values()].filter((call) => call.waitsInLine),
+      waits,
       ping: () => webSocket.ping(),
     });
     const checks = setInterval(checkSilence, silenceCheckMs).unref();

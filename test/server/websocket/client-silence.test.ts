@@ -23,7 +23,7 @@ async function served({ autoPong = false } = {}) {
   const client = await RawWebSocket.open(server.url, { autoPong });
   const waiters = async () => (await lockd.status({ key: "k" })).waiters ?? 0;
   const consumers = async () => (await lockd.queues.stats({ queue: "q" })).waitingConsumers;
-  return { lockd, lease, client, waiters, consumers };
+  return { server, lockd, lease, client, waiters, consumers };
 }
 
 /** The first check finds the client's last bytes, and the others find none. */
@@ -37,8 +37,7 @@ test.each([
   ["x.await-slot", { key: "k", owner: "w", slots: 2 }, "use_http"],
   ["queue.dequeue", empty, "use_http"],
   ["queue.dequeueWithState", empty, "use_http"],
-  ["queue.subscribe", empty, "use_http"],
-  ["queue.subscribeWithState", empty, "use_http"],
+  ["queue.subscribe", { ...empty, wait_seconds: 600 }, "use_http"],
 ])("after 30 s, %s %j ends with %s", async (name, request, error) => {
   const { client, waiters, consumers } = await served();
   client.send([1, name, request]);
@@ -52,20 +51,70 @@ test.each([
   expect(await client.call("status", { key: "k" })).toMatchObject({ owner: "holder" });
 });
 
-test.each([
-  { prefetch: 1, state: "is full" },
-  { prefetch: 4, state: "has room" },
-])("a subscription that $state ends, and its message stays leased", async ({ prefetch }) => {
-  const { client, lockd, consumers } = await served();
-  await lockd.queues.enqueue({ queue: "q" }, Buffer.from("first"));
-  client.send([1, "queue.subscribe", { ...empty, page_size: prefetch }, { window: prefetch }]);
+test.each(["queue.subscribe", "queue.subscribeWithState"])(
+  "%s gets nothing while its client is silent, each time, and goes on at its pong",
+  async (name) => {
+    const { client, lockd, consumers } = await served();
+    client.send([1, name, { ...empty, page_size: 4 }, { window: 4 }]);
+    for (const round of [1, 2]) {
+      await until(async () => (await consumers()) === 1);
+      staySilent(60);
+      await until(async () => (await consumers()) === 0);
+      await lockd.queues.enqueue({ queue: "q" }, Buffer.from("x"));
+      expect(await lockd.queues.stats({ queue: "q" })).toMatchObject({ pendingCandidates: 1 });
+      client.socket.pong();
+      await until(() => client.of(1).length === 1 + round);
+    }
+    expect(client.of(1)).toMatchObject([[null], [{ attempts: 1 }], [{ attempts: 1 }]]);
+  },
+);
+
+/** A subscription that has its first message, and is then suspended. */
+async function suspended(request: object, window: number) {
+  const { client, lockd } = await served();
+  const send = () => lockd.queues.enqueue({ queue: "q" }, Buffer.from("x"));
+  await Promise.all([send(), send()]);
+  const subscribe = vi.spyOn(lockd.queues, "subscribe");
+  client.send([1, "queue.subscribe", { ...empty, ...request }, { window }]);
   const [delivery] = await until(() => client.of(1)[1] ?? false);
   staySilent(30);
-  expect(await until(() => client.of(1)[2] ?? false)).toMatchObject([null, { error: "use_http" }]);
-  expect(await consumers()).toBe(0);
-  const { message_id, lease_id, fencing_token, meta_etag } = Object(delivery);
+  return { client, lockd, subscribe, delivery: Object(delivery) };
+}
+
+test("a suspended subscription keeps its message, and goes on when it has room", async () => {
+  const { client, subscribe, delivery } = await suspended({ wait_seconds: 1 }, 1);
+  const { message_id, lease_id, fencing_token, meta_etag } = delivery;
   const claim = { queue: "q", message_id, lease_id, fencing_token, meta_etag };
   expect(await client.call("queue.ack", claim)).toMatchObject({ acked: true });
+  // A check notices the call as well as a pong would have.
+  vi.advanceTimersByTime(5_000);
+  await client.call("status", { key: "k" });
+  expect(subscribe).toHaveBeenCalledTimes(1);
+  client.send([1, 1]);
+  await until(() => client.of(1).length === 3);
+  expect(subscribe.mock.lastCall?.[0]).toMatchObject({ waitSeconds: 0 });
+});
+
+test("a suspended subscription that does not wait ends when nothing is left", async () => {
+  const { client, lockd } = await suspended({ wait_seconds: -1 }, 1);
+  await lockd.queues.dequeue({ queue: "q", owner: "other" });
+  client.socket.pong();
+  client.send([1, 1]);
+  expect(await until(() => client.of(1)[2] ?? false)).toEqual([]);
+});
+
+test("a suspended subscription ends when it is cancelled, or its server stops", async () => {
+  const cancelled = await suspended({}, 4);
+  cancelled.client.send([1]);
+  expect(await until(() => cancelled.client.of(1)[2] ?? false)).toEqual([]);
+
+  const { client, server, consumers } = await served();
+  client.send([1, "queue.subscribe", empty]);
+  await until(async () => (await consumers()) === 1);
+  staySilent(30);
+  await until(async () => (await consumers()) === 0);
+  await server.stop();
+  expect(await client.answer(1)).toMatchObject({ error: "use_http" });
 });
 
 test("a lease that was granted just before the wait ended is sent", async () => {

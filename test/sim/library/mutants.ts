@@ -337,6 +337,12 @@ export const libraryMutants: readonly LibraryMutant[] = [
     patches: [[clientSilence, "wait.dismiss();", "void wait;"]],
   },
   {
+    name: "a subscription stays suspended when its client is back",
+    property: "progress",
+    scenario: "vanish",
+    patches: [[clientSilence, "wait.resume();", "void wait;"]],
+  },
+  {
     name: "a server notices a vanished client after 45 s",
     property: "progress",
     scenario: "vanish",

@@ -153,7 +153,12 @@ export class Sockets {
     const respond = (text: string, isLast: boolean): void => {
       stage.note(`${node.name} responds to #${id}`, text.slice(0, shownMax));
       if (text.includes('"internal_error"')) stage.oracle.crashed(text);
-      if (text.includes('"use_http"')) this.#dismissed.add(packet);
+      if (text.includes('"use_http"')) {
+        // A subscriber would stay on HTTP, where a server cannot tell that it is silent.
+        if (name.startsWith("queue.subscribe") && text.includes("silent"))
+          stage.oracle.crashed(text);
+        this.#dismissed.add(packet);
+      }
       if (isLast && served !== undefined) this.served.delete(served);
       const isGrant = name === "acquire" && text.includes('"lease_id"');
       if (isGrant && wasStopping) stage.oracle.count("keys granted during a drain");

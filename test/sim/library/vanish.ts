@@ -74,14 +74,16 @@ async function playBlock(stage: Stage, target: Target, serve: () => Promise<void
   const { rng, scheduler } = stage;
   const blockMs = rng.pick([harmlessBlockMsMax, rng.between(20_000, 90_000)]);
   const program = connect(stage, "blocked", { mayLosePlace: blockMs > harmlessBlockMsMax });
-  const served = Promise.all(Object.values(waits).map((wait) => wait(program, target)));
+  const served = Promise.all(waitsOf(stage, program, target)).then(() => true);
   await scheduler.sleep(rng.between(500, 20_000));
   stage.note(`${program.name} is blocked for ${blockMs.toFixed(0)} ms`);
   program.process.freeze();
   await scheduler.sleep(blockMs);
   program.thaw();
   await serve();
-  await served;
+  if (!(await Promise.race([served, scheduler.sleep(servedMsMax)]))) {
+    stage.oracle.violate("progress", program.name, "it is not served after its block");
+  }
 }
 
 /** Waits in each way, and with a worker. The list has a promise for each that must be served. */
@@ -131,7 +133,7 @@ function connect(stage: Stage, name: string, { pings = true, mayLosePlace = fals
     waits: () =>
       [...sockets.served]
         .filter((call) => call.waitsInLine)
-        .map((call) => ({ dismiss: () => dismiss(call) })),
+        .map((call) => ({ dismiss: () => dismiss(call), resume: () => call.resume() })),
     ping: () => program.process.deliver(program.process.life, send),
   });
   const keepChecking = (): void => {
