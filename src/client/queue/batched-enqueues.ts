@@ -53,6 +53,8 @@ export class BatchedEnqueues {
       for (const [at, batch] of batches.entries()) {
         const { wait, leave } = turns[at] as Turn;
         const shared = wait && (await wait());
+        // A shared request is not this call's, so its transport has noted nothing.
+        if (shared && call.sending) call.sending.wasSent = true;
         enqueued.push(...(shared ?? []));
         for await (const sent of shared ? [] : this.#batches.inOrder(batch, limit)) {
           if ("error" in sent) throw sent.error;

@@ -51,7 +51,7 @@ function slowClient(options: SessionOptions = {}) {
     }
     return all;
   };
-  return { client: clientOver(() => engine, { clock, ...options }), clock, sent, rounds };
+  return { client: clientOver(() => engine, { clock, ...options }), clock, queues, sent, rounds };
 }
 
 const large = (letter: string): string => letter.repeat(20_000);
@@ -279,6 +279,26 @@ test("a later batch of enqueueMany shares no request before its first has ended"
   first?.end(failure("store_full", "full"));
   expect(await many).toMatchObject({ code: "store_full", enqueued: 0 });
   expect(await rounds()).toEqual([]);
+});
+
+test("an aborted enqueueMany does not deny a batch that a shared request stored", async () => {
+  const { client, queues, add, free, sent } = await busyGroup();
+  const stop = new AbortController();
+  void add("b");
+  await sent();
+  const messages = [{ payload: "x", group: "g" }, { payload: large("y") }];
+  const many = client.enqueueMany("q", messages, { signal: stop.signal }).catch((error) => error);
+  free();
+  const [shared] = await sent();
+  expect(shared?.letters).toBe("bx");
+  // The transport knows that it has sent nothing of this call's own.
+  vi.mocked(queues.enqueue).mockImplementation(async (_request, _payload, call) => {
+    Object.assign(Object(call).sending, { isAtServer: true });
+    stop.abort();
+    throw stop.signal.reason;
+  });
+  shared?.end();
+  expect(await many).toMatchObject({ name: "AbortError", outcomeUnknown: true });
 });
 
 test("after a refused request, unrelated groups do not wait for each other", async () => {
