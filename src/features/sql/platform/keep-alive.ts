@@ -36,3 +36,9 @@ export function keepAliveSql(ttlMs: number): string[] {
     `SET LOCAL tcp_user_timeout = ${silenceMs}`,
   ];
 }
+
+/**
+ * Without this, a statement that runs or waits for a lock outlives its connection. PostgreSQL
+ * refuses it before version 14, and on some systems other than Linux.
+ */
+export const connectionCheckSql = "SET LOCAL client_connection_check_interval = 1000";

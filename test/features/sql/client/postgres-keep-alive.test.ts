@@ -34,6 +34,20 @@ test("the keep-alive follows the TTL, and ends with the transaction", async (con
   expect(await shown(pool)).toBe(before);
 });
 
+test("a statement does not outlive its connection, unless the role decides", async (context) => {
+  const { pool, shop, lockd } = await opened(context);
+  const interval = async (db: pg.Pool | pg.PoolClient): Promise<string> =>
+    (await db.query("SHOW client_connection_check_interval")).rows[0]
+      .client_connection_check_interval;
+  expect(await shop.transaction((tx) => tx.sql(interval))).toBe("1s");
+  expect(await interval(pool)).toBe("0");
+
+  const other = await freshDatabase(context);
+  await other.admin(`ALTER DATABASE ${other.name} SET client_connection_check_interval = '7s'`);
+  const own = await lockd.postgres(other.pool());
+  expect(await own.transaction((tx) => tx.sql(interval))).toBe("7s");
+});
+
 test("the longest lease counts, also in a further database", async (context) => {
   const { shop, lockd } = await opened(context);
   const further = await shop.with((await freshDatabase(context)).pool());

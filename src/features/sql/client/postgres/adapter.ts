@@ -110,7 +110,9 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
   async begin(txnId?: string, ttlMs?: number): Promise<DecidingTransaction<unknown>> {
     const identity = this.#identity;
     const first = [...this.#searchPath, ...naming(identity, txnId)];
-    const connection = await this.#connections.begin(first, ttlMs).catch(identity.fail);
+    const connection = await this.#connections
+      .begin(first, identity.keepAlive(ttlMs))
+      .catch(identity.fail);
     let written: string | undefined;
     let inserted: Row = {};
     return {

@@ -5,7 +5,6 @@
 import { failure, LockdConfigError, SessionClosedError } from "../../../../api/errors.ts";
 import { connectTimeoutMsOf } from "../../../../platform/postgres-url.ts";
 import { isConnectionLost, sqlState } from "../../platform/failures.ts";
-import { keepAliveSql } from "../../platform/keep-alive.ts";
 import { literal, transactionControl } from "../../platform/statements.ts";
 import type { PostgresClient, PostgresDriver, PostgresPool, PostgresSource } from "./driver.ts";
 import { checkSource, has, isPool } from "./driver.ts";
@@ -31,9 +30,9 @@ export interface Connection {
 export interface Connections {
   /**
    * Waits for a connection as long as the program's own settings allow. `first` runs at once. Only
-   * a pool derives a keep-alive from `ttlMs`: another driver needs a round trip for each setting.
+   * a pool also runs `keepAlive`: another driver needs a round trip for each statement.
    */
-  begin(first?: readonly string[], ttlMs?: number): Promise<Connection>;
+  begin(first?: readonly string[], keepAlive?: readonly string[]): Promise<Connection>;
   /** Runs the statements in a transaction of their own, and returns the rows of each. */
   alone(statements: readonly string[]): Promise<Row[][]>;
 }
@@ -131,7 +130,10 @@ export class PoolConnections implements Connections {
     if (pool.listenerCount("error") === 0) pool.on("error", () => {});
   }
 
-  async begin(first: readonly string[] = [], ttlMs = 0): Promise<PooledConnection> {
+  async begin(
+    first: readonly string[] = [],
+    keepAlive: readonly string[] = [],
+  ): Promise<PooledConnection> {
     const limiter = limiters.get(this.#pool) ?? new TransactionLimiter();
     limiters.set(this.#pool, limiter);
     await limiter.enter(this.#pool.options);
@@ -140,12 +142,10 @@ export class PoolConnections implements Connections {
       throw error;
     });
     const connection = new PooledConnection(client, this.#limitMs, limiter.leave);
-    await connection
-      .send(["BEGIN", markOpen, ...keepAliveSql(ttlMs), ...first].join("; "))
-      .catch((error) => {
-        connection.release(true);
-        throw error;
-      });
+    await connection.send(["BEGIN", markOpen, ...keepAlive, ...first].join("; ")).catch((error) => {
+      connection.release(true);
+      throw error;
+    });
     return connection;
   }
 

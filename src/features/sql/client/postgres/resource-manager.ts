@@ -78,7 +78,7 @@ export async function postgresResourceManager<Pool extends PostgresPool>(
     rollback: finisher("ROLLBACK"),
     async begin(txnId, ttlMs) {
       const connection = await connections
-        .begin(naming(identity, txnId), ttlMs)
+        .begin(naming(identity, txnId), identity.keepAlive(ttlMs))
         .catch(identity.fail);
       return transactionOn(connection, identity, timeoutMs) as ResourceTransaction<ClientOf<Pool>>;
     },

@@ -8,6 +8,7 @@ import {
   isConnectionLost,
   sqlState,
 } from "../../platform/failures.ts";
+import { connectionCheckSql, keepAliveSql } from "../../platform/keep-alive.ts";
 import { duplicateStates, literal } from "../../platform/statements.ts";
 import {
   type Connections,
@@ -47,6 +48,8 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
   current_setting('transaction_read_only') AS frozen, pg_is_in_recovery()::text AS standby,
   current_setting('max_prepared_transactions') AS slots, to_regnamespace('lockd')::text AS schema,
   current_setting('application_name') AS application, current_user::text AS username,
+  (current_setting('client_connection_check_interval', true) = '0'
+    AND version() LIKE '%linux%')::text AS unwatched,
   coalesce(has_schema_privilege(to_regnamespace('lockd')::oid, 'CREATE'),
     has_database_privilege(current_database(), 'CREATE'))::text AS creates,
   (SELECT count(*) ${ourTables})::text AS tables,
@@ -161,8 +164,11 @@ export class Identity {
   readonly fingerprint: string;
   /** The `application_name` of the program's sessions. */
   readonly application: string;
+  /** True if the server can check a connection during a statement, but is not set to. */
+  readonly #isUnwatched: boolean;
 
-  constructor({ name: database, username, cluster, application }: Row, id: string) {
+  constructor({ name: database, username, cluster, application, unwatched }: Row, id: string) {
+    this.#isUnwatched = unwatched === "true";
     this.application = application ?? "";
     this.fingerprint = `(SELECT concat_ws('/', ${cluster}, oid, 'lockd.identity'::regclass::oid)
       FROM pg_database WHERE datname = current_database())`;
@@ -173,6 +179,11 @@ export class Identity {
     this.name = `postgres:${encodeURIComponent(database ?? "").slice(0, 64)}:${id}`;
     const isSame = `id = ${literal(id)} AND current_database()::text = ${literal(database ?? "")}`;
     this.here = `lockd.identity WHERE ${isSame}`;
+  }
+
+  /** The statements by which the server ends the transaction of a machine that has vanished. */
+  keepAlive(ttlMs = 0): string[] {
+    return [...keepAliveSql(ttlMs), ...(this.#isUnwatched ? [connectionCheckSql] : [])];
   }
 
   /** As `here`, but with no row in a database that has another fingerprint. */
