@@ -130,8 +130,10 @@ export async function runnerDatabase(input: ConnectInput): Promise<RunnerDatabas
         say(`settled transaction ${txnId}, which waited for the database: ${state}`);
       const options = { lockd, mode, transactions, say, onSettled };
       return await withRecovery(database, options, async (recovery, forwarder, pool) => {
+        // Beside the two loops, this question would need one more connection.
+        const commandDatabase = new CommandDatabase(recovery, await serverProbes(database, pool));
         await Promise.all([recovery.start(), forwarder.start()]);
-        return await use(new CommandDatabase(recovery, await serverProbes(database, pool)));
+        return await use(commandDatabase);
       });
     },
   };
