@@ -1,5 +1,5 @@
 import { exitCodes } from "../api/error-registry.ts";
-import { exitCodeOf, UsageError } from "../api/usage-error.ts";
+import { exitCodeOf, Interrupted, UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { keyArgs } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
@@ -59,6 +59,11 @@ export default class Run extends BaseCommand {
       say: noteWriter(flags.quiet, "lockd run"),
       sayWaiting: noteWriter(flags.quiet || flags.json, "lockd run"),
     }).catch(async (error: unknown) => {
+      if (error instanceof Interrupted) {
+        // Closing waits for a store that is still being opened, which may take minutes.
+        process.exitCode = exitCodeOf(error);
+        this.exitWithin(options.closeTimeoutMs);
+      }
       if (exitCodeOf(error) !== exitCodes.wouldBlock) throw error;
       const exitCode = options.busyExitCode ?? exitCodes.wouldBlock;
       if (!flags.quiet || flags.json) await this.reportFailure(error, exitCode);

@@ -1,4 +1,4 @@
-/** What a command says while its acquire is refused by a standby. */
+/** What a command says while its acquire is refused by a standby, or for lack of space. */
 import { expect, onTestFinished, test } from "vitest";
 import { leaseResponse } from "../client/transports/http/http-fixture.ts";
 import { failed, ok, ScriptedServer, type Step } from "../support/scripted-server.ts";
@@ -56,4 +56,20 @@ test("it says nothing of a standby beside JSON, or for a held key", async () => 
     stderrAfter([held]),
   ]);
   expect(outputs.map(notesIn)).toEqual([[], []]);
+});
+
+test("a run says once that it waits for space", async () => {
+  const full = failed(507, "store_full", { detail: "the disk is full" });
+  const left = [full, full, failed(400, "invalid_key")];
+  const server = await ScriptedServer.start(({ path }) =>
+    path === "/v1/acquire" ? (left.shift() as Step) : held,
+  );
+  const sandbox = new Sandbox();
+  onTestFinished(async () => {
+    await server.close();
+    await sandbox.remove();
+  });
+  sandbox.env.LOCKD_CLIENT_WIRE = "never";
+  const { stderr } = await sandbox.run(["run", "k", "-s", server.url, "--", "true"]);
+  expect(stderr.match(/.*space.*/g)).toEqual(["waiting for space: store_full: the disk is full"]);
 });

@@ -149,7 +149,7 @@ export async function openServer(
     ...retryOptions(input, config),
     logger: { warn: (_, { error }) => note(`warning: the old certificate stays in use: ${error}`) },
     onExpiring: expiryNote(input),
-    onStandby: standbyNote(input),
+    onRefusal: refusalNotes(input),
     traceContext: inheritedTraceContext(process.env),
     shuffle:
       options.shuffle ??
@@ -166,14 +166,15 @@ export function expiryNote(input: ConnectInput): (message: string) => void {
 /** Retries are mentioned on stderr once their pauses add up to this. */
 const silentMs = 1_000;
 
-/** Says once why an acquire waits, which a standby that stays one would never end. */
-function standbyNote(input: ConnectInput): HttpLockdOptions["onStandby"] {
-  let isSaid = false;
-  return (refusal, waitedMs) => {
-    if (isSaid || waitedMs < silentMs || isQuiet(input)) return;
-    isSaid = true;
-    const reason = plainText(withoutSecrets(refusal.message));
-    note(`waiting for the owner, because ${refusal.endpoint} is a standby: ${reason}`);
+/** Says once why an acquire waits, if that may last until somebody acts. */
+function refusalNotes(input: ConnectInput): HttpLockdOptions["onRefusal"] {
+  const said = new Set<string>();
+  return ({ code, endpoint, message }, waitedMs) => {
+    const isStandby = code === "node_passive" && waitedMs >= silentMs;
+    if (!(isStandby || code === "store_full") || said.has(code) || isQuiet(input)) return;
+    said.add(code);
+    const awaited = isStandby ? `the owner, because ${endpoint} is a standby` : "space";
+    note(`waiting for ${awaited}: ${plainText(withoutSecrets(message))}`);
   };
 }
 

@@ -1,5 +1,5 @@
 import type { Credentials } from "../../../api/credentials.ts";
-import { LockdConfigError, type NodePassiveError } from "../../../api/errors.ts";
+import { type LockdApiError, LockdConfigError } from "../../../api/errors.ts";
 import type { AcquireBackoff } from "../../../api/transport-call.ts";
 import {
   type CommonOptions,
@@ -58,8 +58,8 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly backoff?: Partial<AcquireBackoff> | undefined;
   /** Called with an endpoint whose response announces its shutdown. */
   readonly onDraining?: ((endpoint: string) => void) | undefined;
-  /** Called before an acquire tries a standby again, with the time it will have waited by then. */
-  readonly onStandby?: ((refusal: NodePassiveError, waitedMs: number) => void) | undefined;
+  /** Called before an acquire repeats a refused request, with the time it will have waited by then. */
+  readonly onRefusal?: ((refusal: LockdApiError, waitedMs: number) => void) | undefined;
   /** Any other server at the endpoint, and this one once it is passive, counts as unreachable. */
   readonly owner?: NamedOwner | undefined;
   /** Set by the command line. */
@@ -75,7 +75,7 @@ export interface ResolvedHttpOptions
     Pick<
       HttpLockdOptions,
       | "onDraining"
-      | "onStandby"
+      | "onRefusal"
       | "traceContext"
       | "credentials"
       | "owner"
@@ -118,7 +118,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     fullTimeoutMs: options.httpTimeoutMs ?? httpTimeoutMsDefault,
     backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,
-    onStandby: options.onStandby,
+    onRefusal: options.onRefusal,
     logger: options.logger,
     onExpiring: options.onExpiring,
     owner: options.owner,

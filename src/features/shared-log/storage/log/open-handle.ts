@@ -94,7 +94,13 @@ export async function checkReachable(
   const detail = `${label} did not respond within ${limitMs / 1000} s`;
   const { timer, signal } = requests.deadline(limitMs, detail, outer);
   try {
-    const onBusy = (): void => timer.cancel();
+    let hasResponded = false;
+    const onBusy = (): void => {
+      timer.cancel();
+      // The address is right, so the long wait that follows gets the warning of an outage.
+      if (!hasResponded) requests.ports.outages?.responded(label);
+      hasResponded = true;
+    };
     return await listCheckpoints(requests, { signal, attempts: reachAttemptsMax, onBusy });
   } finally {
     timer.cancel();
