@@ -232,8 +232,8 @@ export const errorRegistry = {
   store_full: unavailable(
     "the store has no space left for new data; nothing was changed. With EMFILE or ENFILE, the " +
       "limit on open files is reached instead: raise it, and purge nothing",
-    "free space on its disk, or find a long queue with `lockd queue ls` and `lockd queue purge` " +
-      "it; `--finished` purges the outcomes that a queue keeps",
+    "free space on its disk or raise its quota, or find a long queue with `lockd queue ls` and " +
+      "`lockd queue purge` it; `--finished` purges the outcomes that a queue keeps",
     { status: 507 },
   ),
   store_read_only: unavailable(

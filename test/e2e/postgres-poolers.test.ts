@@ -94,3 +94,28 @@ test("a run keeps probing behind a pooler, and with the URL's own keep-alive", a
   expect(await settingsWith(`${direct}?keepalives_idle=7`)).toEqual(["after 7000 ms"]);
   expect(await settingsWith(`${direct}?keepalives=0`)).toEqual([]);
 });
+
+test("a run says that its store's pooler stays full, and ends at a signal", async (context) => {
+  const shop = await Shop.open(context);
+  const { gate, database } = await PostgresGate.before(context, shop.db);
+  gate.refusal = full;
+  const run = shop.start(["run", "k", "--store", database.bareUrl, "--", "true"]);
+  let stderr = "";
+  run.child.stderr?.on("data", (chunk) => (stderr += chunk));
+  await until(() => stderr.includes(`and lockd keeps trying`) || run.child.exitCode !== null);
+  expect(stderr).toContain(full);
+  run.child.kill("SIGTERM");
+  expect((await run.ended).code).toBe(143);
+  // The store would have given up after twelve attempts.
+  expect(gate.refusals).toBeLessThan(12);
+});
+
+test("a pooler that refuses the URL's schema gives a usage error", async (context) => {
+  const shop = await Shop.open(context);
+  const pooler = await (await sharedPostgres(context)).pooler(context);
+  context.onTestFinished(() => pooler.stop());
+  const url = `${shop.db.at(pooler.port).bareUrl}?schema=shop`;
+  const { code, stderr } = await shop.supervise("run k", "true", url).ended;
+  expect(stderr).toContain("add it to the pooler's ignore_startup_parameters");
+  expect(code).toBe(2);
+});

@@ -100,6 +100,7 @@ const fixes: readonly (readonly [RegExp, string])[] = [
   [/^XX000 .*\b(user|role|endpoint)\b.* not (found|exist|be found)/i, "check the user and host"],
   [/^28/, "check the user, sslmode, and the server's pg_hba.conf"],
   [/^3D000|^08P01 no such database/, "create the database, or correct its name"],
+  [/^08P01 unsupported startup parameter/, "add it to the pooler's ignore_startup_parameters"],
   [/^42501/, "grant that right, or connect as a role that has it"],
   [/^25006/, "connect to the primary, not to a standby or a read-only database"],
   [/^LOGIN_REFUSED/, "check the address, and the server's ssl and pg_hba.conf"],

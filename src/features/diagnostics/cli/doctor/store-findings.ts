@@ -20,6 +20,7 @@ import {
   fileSystemOf,
 } from "../../../../platform/files/file-systems.ts";
 import { whileResponding } from "../../../../platform/files/mount-calls.ts";
+import { messageOf } from "../../../../platform/system-errors.ts";
 import { otherLocks, shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import type { EncryptionOptions } from "../../../../ports/encryption-options.ts";
 import type { StoreSpace } from "../../../../ports/store-space.ts";
@@ -225,7 +226,7 @@ async function speedFindings(directory: string): Promise<Finding[]> {
     const options = { directory, bytes: syncBytes, writesMax: syncWrites, msMax: syncMsMax };
     return [speedFinding(await syncedWrites(options))];
   } catch (error) {
-    return [failFinding("sync", reasonOf(error), "see the failing checks of lockd verify store")];
+    return [failFinding("sync", messageOf(error), "see the failing checks of lockd verify store")];
   }
 }
 
