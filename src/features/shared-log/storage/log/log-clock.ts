@@ -35,6 +35,8 @@ export class LogClock implements Clock {
   readonly #machine: MachineClock;
   /** The log's time minus the machine's uptime. */
   #baseMs: number;
+  /** The base that the newest frame asked for, when the tail was last seen. */
+  #frameBaseMs = Number.NEGATIVE_INFINITY;
   #lastMs = 0;
   #observedUpMs: number | undefined;
 
@@ -82,9 +84,14 @@ export class LogClock implements Clock {
   /** Moves the clock past a frame that was dated `frameTime` and has been stored for `ageMs`. */
   advancePast(frameTime: number, ageMs: number): void {
     const atLeastMs = frameTime + Math.max(0, ageMs - resolutionMs);
+    const baseMs = atLeastMs - this.upMs();
+    // If the log leads the store's clock, each response takes that lead back. It is no new step.
+    const isKnownLead = baseMs - this.#frameBaseMs <= stepMsMin;
+    this.#frameBaseMs = baseMs;
     // A time that this clock has shown itself must not undo a correction made since.
     if (atLeastMs <= this.#lastMs) return;
-    this.#moveForward(Math.max(this.#baseMs, atLeastMs - this.upMs()));
+    if (isKnownLead) this.#baseMs = Math.max(this.#baseMs, baseMs);
+    else this.#moveForward(Math.max(this.#baseMs, baseMs));
     this.#lastMs = Math.max(this.#lastMs, frameTime);
   }
 

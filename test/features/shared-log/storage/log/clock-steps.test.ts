@@ -17,7 +17,7 @@ function settledClock() {
     clock.observeStoreTime(machine.trueMs + aheadMs, clock.upMs());
   observe(0);
   clock.isSettled = true;
-  return { clock, observe };
+  return { machine, clock, observe };
 }
 
 /** A program, and a way to step the store's clock by more than an hour without a stale handle. */
@@ -47,6 +47,17 @@ test("another writer's frame can show the step", () => {
   const { clock } = settledClock();
   clock.advancePast(clock.wallMs() + hourMs, 0);
   expect(clock.steps).toMatchObject([{ byMs: hourMs }]);
+});
+
+test("a lead of the log is one step, although each response takes it back", async () => {
+  const { machine, clock, observe } = settledClock();
+  const frameMs = machine.trueMs + 4_000;
+  for (let ageMs = 1_000; ageMs < 60_000; ageMs += 10_000) {
+    observe(0);
+    clock.advancePast(frameMs, ageMs);
+    await machine.advance(10_000);
+  }
+  expect(clock.steps).toMatchObject([{ byMs: 4_000 }]);
 });
 
 test("neither a late first response nor the log's lead is a step", async () => {
