@@ -258,7 +258,9 @@ export class Incarnation {
     const { clock } = this.#node.requests;
     const step = clock.steps.at(-1);
     const steppedMs = step ? scheduler.now - (clock.wallMs() - step.atMs - step.byMs) : -Infinity;
-    const startMs = Math.max(landedMs, steppedMs);
+    // If that machine's clock was ahead, the store's has seemed to catch up with it.
+    const caughtUpMs = Number.MAX_SAFE_INTEGER - clock.elapsedMs(0, Number.MAX_SAFE_INTEGER);
+    const startMs = Math.max(landedMs + caughtUpMs, steppedMs);
     const isLong =
       seen.freeInMs > startMs + claimMs - Math.max(sinceMs, startMs) + storeClockErrorMs;
     if (!isShort && !isLong) return;

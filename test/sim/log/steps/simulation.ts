@@ -4,6 +4,7 @@
  */
 import { LockdApiError } from "../../../../src/api/errors.ts";
 import type { Engine } from "../../../../src/engine/engine.ts";
+import { resolutionMs } from "../../../../src/features/shared-log/storage/log/log-clock.ts";
 import { logTimes } from "../../../../src/features/shared-log/storage/log/log-ports.ts";
 import { Rng } from "../../rng.ts";
 import { Scheduler } from "../../scheduler.ts";
@@ -211,7 +212,9 @@ class StepsSimulation implements Stage {
   #sureUntilMs({ sentMs }: Holding): number {
     // An idle owner learns of a step from its next frame, which its standby dates too early.
     const takeoverMs = this.#setting === "takeover" ? 0.7 * leaseMs : 0;
-    return sentMs + ttlMs - this.#stepsMs.length * earlyMsMax - takeoverMs;
+    // Even without a step, the clocks of two processes agree only to within the store's resolution.
+    const earlyMs = this.#stepsMs.length * earlyMsMax + resolutionMs;
+    return sentMs + ttlMs - earlyMs - takeoverMs;
   }
 
   /** Makes a call at some time within the lease, which must not be refused. */

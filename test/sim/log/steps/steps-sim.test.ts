@@ -24,3 +24,7 @@ test.each(stepsMutants)("found within the budget: $name", async ({ patches, prop
   }
   expect.unreachable("no seed shows it");
 });
+
+test.each([1_036_739, 1_038_122])("a standby outlasts a corrected step back: %i", async (seed) => {
+  expect((await runStepsSeed(seed)).violations).toEqual([]);
+});

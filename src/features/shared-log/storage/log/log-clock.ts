@@ -37,6 +37,10 @@ export class LogClock implements Clock {
   #baseMs: number;
   /** The base that the newest frame asked for, when the tail was last seen. */
   #frameBaseMs = Number.NEGATIVE_INFINITY;
+  /** The highest base that the last response allowed. */
+  #storeBaseMsMax = Number.POSITIVE_INFINITY;
+  /** The last jump by which the store's clock has caught up with this one, after a step back. */
+  #catchUp: { readonly at: number; readonly byMs: number } | undefined;
   #lastMs = 0;
   #observedUpMs: number | undefined;
 
@@ -70,6 +74,9 @@ export class LogClock implements Clock {
     const most = at + resolutionMs - sentUpMs;
     const lastUpMs = this.#observedUpMs;
     this.#observedUpMs = upMs;
+    const caughtUpMs = Math.min(least, this.#baseMs) - this.#storeBaseMsMax;
+    if (caughtUpMs > resolutionMs) this.#catchUp = { at, byMs: caughtUpMs };
+    this.#storeBaseMsMax = most;
     if (lastUpMs === undefined) {
       if (this.#baseMs < least || this.#baseMs > most) this.#baseMs = least + resolutionMs / 2;
     } else if (this.#baseMs < least) this.#moveForward(least);
@@ -79,6 +86,12 @@ export class LogClock implements Clock {
       const isSmall = this.#baseMs - most <= backMsMax + driftMax * sinceMs;
       this.#baseMs = isSmall ? most : this.#baseMs - slewShare * sinceMs;
     }
+  }
+
+  /** The time between two readings of the store's clock. No time passes when that catches up. */
+  elapsedMs(fromAt: number, toAt: number): number {
+    const { at, byMs } = this.#catchUp ?? { at: 0, byMs: 0 };
+    return toAt - fromAt - (fromAt <= at - byMs && at <= toAt + resolutionMs ? byMs : 0);
   }
 
   /** Moves the clock past a frame that was dated `frameTime` and has been stored for `ageMs`. */

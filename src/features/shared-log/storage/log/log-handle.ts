@@ -258,7 +258,8 @@ export class LogHandle {
     const { clock } = this.node.requests;
     const step = clock.steps.at(-1);
     const sinceStepMs = step === undefined ? Infinity : clock.wallMs() - step.atMs - step.byMs;
-    const silentMs = Math.min(this.#tailSeenAt - this.#lastFrameWrittenAt, sinceStepMs);
+    const ageMs = clock.elapsedMs(this.#lastFrameWrittenAt, this.#tailSeenAt);
+    const silentMs = Math.min(ageMs, sinceStepMs);
     if (silentMs > owner.leaseMs) return undefined;
     const freeInMs = owner.leaseMs - Math.max(0, silentMs);
     return new LogOwned(this.label, owner, { freeInMs, frame: number });
@@ -388,7 +389,7 @@ export class LogHandle {
     this.#tailSeenAt = at;
     this.giveWay.noteTail();
     this.#tailSeenUpMs = clock.upMs();
-    clock.advancePast(this.position.time, at - this.#lastFrameWrittenAt);
+    clock.advancePast(this.position.time, clock.elapsedMs(this.#lastFrameWrittenAt, at));
     clock.isSettled = true;
   }
 

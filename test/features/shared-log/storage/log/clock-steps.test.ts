@@ -60,6 +60,20 @@ test("a lead of the log is one step, although each response takes it back", asyn
   expect(clock.steps).toMatchObject([{ byMs: 4_000 }]);
 });
 
+test("no time passes when the store's clock is corrected after a step back", async () => {
+  const { machine, clock, observe } = settledClock();
+  observe(-60_000);
+  const writtenAt = machine.trueMs - 60_000;
+  await machine.advance(3_000);
+  observe(-60_000);
+  observe(0);
+  const correctedAt = machine.trueMs;
+  expect(clock.elapsedMs(writtenAt, correctedAt)).toBeCloseTo(4_000, -2);
+  expect(clock.elapsedMs(correctedAt, correctedAt + 5_000)).toBe(5_000);
+  expect(clock.elapsedMs(writtenAt, writtenAt + 2_000)).toBe(2_000);
+  expect(clock.steps).toEqual([]);
+});
+
 test("neither a late first response nor the log's lead is a step", async () => {
   const log = new TimedLog();
   await log.run(() => log.command());
