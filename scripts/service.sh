@@ -58,8 +58,10 @@ from_debian() {
     return 3
   fi
   announce
-  apt-get update -qq &&
-    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
+  export DEBIAN_FRONTEND=noninteractive
+  # After an interrupted installation, apt-get refuses to work until dpkg has finished it.
+  dpkg --configure --pending && apt-get update -qq &&
+    apt-get install -y -qq --no-install-recommends "${missing[@]}"
 }
 
 # PROGRAM PACKAGE [FOLDER]
@@ -67,7 +69,10 @@ from_conda() {
   command -v "$1" >/dev/null && return
   needs micromamba "or put $1 on the PATH"
   announce
-  micromamba create --yes --quiet --prefix "$home/${3:-$name}" --channel conda-forge "$2"
+  local prefix=$home/${3:-$name}
+  # micromamba may refuse the folder that an interrupted installation has left.
+  rm -rf "$prefix"
+  micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "$2"
 }
 
 # PROGRAM PACKAGE... Installs the packages into an environment of their own.

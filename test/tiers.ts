@@ -75,6 +75,7 @@ export const slowFiles = [
   "test/features/query/lql/selector-properties.test.ts",
   "test/features/query/lql/streamed-match.test.ts",
   "test/client/bundle.test.ts",
+  "test/scripts/ci-install.test.ts",
   "test/server/attachments.test.ts",
   "test/server/broken-connections.test.ts",
   "test/server/compressed-bodies.test.ts",
