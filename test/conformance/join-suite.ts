@@ -16,6 +16,8 @@ import { describe, expect, LockdFixture, test } from "./lockd-suite.ts";
 export interface JoinSetUp {
   /** Both processes are clients of one server. Otherwise each has an engine of its own. */
   readonly isServed: boolean;
+  /** Runs one case after the other. The cells of a case still run at once. */
+  readonly isSequential?: boolean;
   /** Opens two processes on a new store that runs on this clock. What it defers runs at the end. */
   open(clock: SkippingClock, defer: Defer): Promise<readonly [Lockd, Lockd]>;
 }
@@ -41,8 +43,9 @@ export function describeJoins(name: string, setUp: JoinSetUp): void {
     // A server does not know which process calls it, so one of the two ways is enough there.
     const ways = new Map([["another process joins", { holder, joiner }]]);
     if (!setUp.isServed) ways.set("the same process joins", { holder, joiner: holder });
+    const concurrent = setUp.isSequential !== true;
     for (const [way, processes] of ways)
-      describe.concurrent(way, () => joinCasesBetween(processes));
+      describe(way, { concurrent }, () => joinCasesBetween(processes));
 
     // These move the clock, so nothing runs beside them.
     for (const [way, processes] of ways) {

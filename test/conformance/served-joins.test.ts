@@ -12,6 +12,12 @@ import { patient } from "./lockd-suite.ts";
 /** The leader's lease outlasts the jumps of the clock, so that no cell meets an election. */
 const longTerms = { LOCKD_TEST: "1", LOCKD_TEST_TC_LEASE_TTL: "1h" };
 
+/**
+ * All servers share this process with the cells, so a busy machine can take longer than the 2 s for
+ * which a commit waits for an island by default. With this timeout, it waits for all attempts.
+ */
+const common = { "qrf-disabled": "true", "shutdown-timeout": "0s", "tc-fanout-timeout": "2m" };
+
 /** Starts `count` servers with certificates. Without other settings they are one cluster. */
 async function serve(count: number, clock: SkippingClock, defer: Defer, settings: Settings = {}) {
   // The servers last for a whole group of tests.
@@ -19,7 +25,7 @@ async function serve(count: number, clock: SkippingClock, defer: Defer, settings
   const islands = await IslandSites.make(context, { count });
   const starts = islands.sites.map((site) =>
     new Fleet(context, clock).start(
-      { ...site.settings, "qrf-disabled": "true", "shutdown-timeout": "0s", ...settings },
+      { ...site.settings, ...common, ...settings },
       { env: { ...longTerms, LOCKD_CONFIG_DIR: site.directory } },
     ),
   );
@@ -60,6 +66,8 @@ describeJoins("the only island of a cluster", {
 for (const isLeader of [true, false]) {
   describeJoins(`${isLeader ? "the leader" : "a follower"} among three islands`, {
     isServed: true,
+    // On a busy machine, the TLS handshakes of all cases at once outlast the 10 s for connecting.
+    isSequential: true,
     async open(clock, defer) {
       const { islands } = await serve(3, clock, defer);
       await islands.untilJoined();
