@@ -25,6 +25,24 @@ test("a worker pauses while the pooler is full, and then does its job", async (c
   expect(await shop.orders()).toEqual(["tea:0"]);
 });
 
+test("a refused login is no failure of the job, although the next one succeeds", async (context) => {
+  const shop = await Shop.open(context);
+  const { gate, database } = await PostgresGate.before(context, shop.db);
+  await shop.run(["enqueue", "orders", "--data=tea"]);
+  const counts = "$LOCKD_QUEUE_ATTEMPTS:$LOCKD_QUEUE_FAILURE_ATTEMPTS";
+  const script = `await_file go; insert "$(cat):${counts}" || { await_file refused; exit 1; }`;
+  const worker = shop.supervise("work orders --max 2 --nack-delay 0", script, database.bareUrl);
+  await shop.reached("go");
+  gate.refusal = full;
+  writeFileSync(path.join(shop.directory, "go"), "");
+  await shop.reached("refused");
+  gate.refusal = undefined;
+  writeFileSync(path.join(shop.directory, "refused"), "");
+  const { stderr } = await worker.ended;
+  expect(await shop.orders()).toEqual(["tea:2:0"]);
+  expect(stderr).toMatch(new RegExp(`no failure is counted: .*${full}`));
+});
+
 test("the pooler's unknown user is a usage error, and its outage is none", async (context) => {
   const shop = await Shop.open(context);
   const { gate, database } = await PostgresGate.before(context, shop.db);

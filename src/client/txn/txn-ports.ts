@@ -56,6 +56,8 @@ export interface StoreTransaction {
 export interface HandlerFailure {
   readonly failed: boolean;
   readonly error: unknown;
+  /** When a message that has not `failed` comes again. Default: at once. */
+  readonly delayMs?: number;
 }
 
 /** Runs the messages of one worker of a consumer in transactions, one for each message. */

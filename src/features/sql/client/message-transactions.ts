@@ -7,6 +7,10 @@ import type { RunOptions } from "../../../client/txn/running-transaction.ts";
 import type { HandlerFailure } from "../../../client/txn/txn-ports.ts";
 import { untilAborted } from "../../../platform/pause.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
+import { isOutageAtBegin } from "./sql-transaction.ts";
+
+/** Without a delay, a job whose connection is refused repeatedly would use up its deliveries. */
+const refusedDelayMs = 1_000;
 
 export class DatabaseMessages<Handle> extends MessageTransactions<
   RunningDatabaseTransaction<Handle>
@@ -53,6 +57,9 @@ export class DatabaseMessages<Handle> extends MessageTransactions<
       await this.#database.recovery.probe().catch(() => {
         this.mustPause = true;
       });
+    }
+    if (failed && !this.mustPause && isOutageAtBegin(error)) {
+      return await super.giveBack(tx, message, { failed: false, error, delayMs: refusedDelayMs });
     }
     const isCounted = failed && !isConflict && !this.mustPause;
     // The handler may have committed SQL by itself, and would do so again for every message.

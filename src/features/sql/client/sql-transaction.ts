@@ -35,6 +35,18 @@ const lookUpMsMax = 30_000;
 
 type OpenTransaction = DecidingTransaction<unknown> | ResourceTransaction<unknown>;
 
+/** The errors with which a deciding database has failed to begin a transaction. */
+const beginErrors = new WeakSet<LockdError>();
+
+/**
+ * True if the database was unavailable before the transaction's first statement. The job cannot
+ * have caused that, and a probe may miss it, because a full pooler refuses only some logins.
+ */
+export function isOutageAtBegin(error: unknown): boolean {
+  const isOutage = error instanceof LockdError && error.code === "database_unavailable";
+  return isOutage && beginErrors.has(error);
+}
+
 /**
  * The caller runs its SQL, and then calls `writeRows` and `commit`. It calls `rollBack` instead of
  * them, or after `writeRows` has failed. The transaction passes through these states:
@@ -227,6 +239,9 @@ export class SqlTransaction<Handle> {
       void watchForDeadlocks(watch, this.#watching.signal);
     }
     this.#deciding = this.#beginIn(adapter);
+    this.#deciding.catch((error: unknown) => {
+      if (error instanceof LockdError) beginErrors.add(error);
+    });
     return this.#deciding;
   }
 

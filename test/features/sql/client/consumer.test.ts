@@ -94,6 +94,69 @@ test("an outage of the database costs a message one delivery and no failure", as
   expect([server.table("orders"), [...errors]]).toEqual([["1"], ["database_unavailable"]]);
 });
 
+test.for([
+  { lost: "begin", how: "throws", failures: 0 },
+  { lost: "begin", how: "swallows", failures: 0 },
+  { lost: "sql", how: "throws", failures: 1 },
+])(
+  "a connection that fails once at $lost counts $failures failures if the handler $how that",
+  async ({ lost, how, failures }) => {
+    let isDue = false;
+    const { shop, client, server, clock } = await databaseFixture({
+      fault: (statement) => {
+        if (!isDue || statement !== lost) return undefined;
+        isDue = false;
+        return "lost request";
+      },
+    });
+    await client.enqueue("orders", "1");
+    await using _group = startConsumers(client, [
+      {
+        queue: "orders",
+        database: shop,
+        restart: { maxFailures: 1 },
+        handler: async ({ message, tx }) => {
+          isDue = message.attempts === 1;
+          await tx
+            .sql((db) => db.insert("orders", `${message.attempts}:${message.failureAttempts}`))
+            .catch((error: unknown) => {
+              if (how === "throws") throw error;
+            });
+        },
+      },
+    ]);
+    await clock.advance(120_000);
+    expect(server.table("orders")).toEqual([`2:${failures}`]);
+  },
+);
+
+test("a job whose connection is refused each time is delivered once a second", async () => {
+  let isInHandler = false;
+  const { shop, client, server, clock } = await databaseFixture({
+    fault: (statement) => (isInHandler && statement === "begin" ? "lost request" : undefined),
+  });
+  await client.enqueue("orders", "1");
+  const attempts: number[] = [];
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      workers: 2,
+      database: shop,
+      handler: async ({ message, tx }) => {
+        attempts.push(message.attempts);
+        isInHandler = true;
+        await tx
+          .sql((db) => db.insert("orders", "1"))
+          .finally(() => {
+            isInHandler = false;
+          });
+      },
+    },
+  ]);
+  await clock.advance(2_500);
+  expect([attempts, server.openTransactions]).toEqual([[1, 2, 3], 0]);
+});
+
 test("serialization failures count against neither message nor worker", async () => {
   const { shop, client, server, clock } = await databaseFixture();
   await client.enqueue("orders", "1");
