@@ -8,7 +8,6 @@ import { failure, LockdError } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import type { Recovery } from "../../features/sql/client/recovery.ts";
-import { isOutageAtBegin } from "../../features/sql/client/sql-transaction.ts";
 import { databaseFailure, sqlState } from "../../features/sql/platform/failures.ts";
 import { socketPathBytesMax, usableSocketPath } from "../../platform/socket-path.ts";
 import { describeFailure } from "../../platform/text.ts";
@@ -98,8 +97,7 @@ export class CommandDatabase {
   async reportFailure(error: unknown): Promise<{ readonly isTransient: boolean }> {
     if (error instanceof LockdError && error.code === "txn_conflict") return { isTransient: true };
     // The same error, such as a timeout, may concern one command or every transaction.
-    const isOut =
-      isOutageAtBegin(error) || mayBeRestart(error) || (await this.#probe()) !== undefined;
+    const isOut = mayBeRestart(error) || (await this.#probe()) !== undefined;
     this.#isSuspect ||= isOut;
     return { isTransient: isOut };
   }

@@ -58,6 +58,10 @@ export class CommandSql {
     return this.#transaction.isBegun;
   }
 
+  get couldNotBegin(): boolean {
+    return this.#transaction.couldNotBegin;
+  }
+
   /** Writes the rows to the socket, and returns the end of the response. Never rejects. */
   async respond(request: SqlRequest, socket: Socket): Promise<StatementResult | SqlFailure> {
     if ("error" in request) {

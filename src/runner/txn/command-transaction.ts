@@ -95,6 +95,11 @@ export class CommandTransaction extends DelegatedTransaction {
     return this.#sql?.isBegun === true;
   }
 
+  /** True if the database has refused the connection for the command's first statement. */
+  get couldNotBeginSql(): boolean {
+    return this.#sql?.couldNotBegin === true;
+  }
+
   /** Takes statements from now on. Returns the path of their socket, if there is a database. */
   openSql(ttlMs: number): string | undefined {
     const { database } = this.#deps;

@@ -3,13 +3,13 @@ import { LeaseLostError, LockdConfigError } from "../../../api/errors.ts";
 import { MessageTransactions } from "../../../client/consumers/message-transactions.ts";
 import type { Message } from "../../../client/queue/message.ts";
 import { meansMessageLost } from "../../../client/queue/message-fields.ts";
+import { isPermanent } from "../../../client/queue/permanent-error.ts";
 import type { RunOptions } from "../../../client/txn/running-transaction.ts";
 import type { HandlerFailure } from "../../../client/txn/txn-ports.ts";
 import { untilAborted } from "../../../platform/pause.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
-import { isOutageAtBegin } from "./sql-transaction.ts";
 
-/** Without a delay, a job whose connection is refused repeatedly would use up its deliveries. */
+/** Without a delay, idle workers would use up the deliveries of a job that gets no connection. */
 const refusedDelayMs = 1_000;
 
 export class DatabaseMessages<Handle> extends MessageTransactions<
@@ -52,18 +52,17 @@ export class DatabaseMessages<Handle> extends MessageTransactions<
     const { sqlTransaction: sql } = tx;
     const isConflict = sql.isConflict(error);
     await sql.rollBack();
-    if (!isConflict && sql.isTransient(error)) {
+    const isRefused = failed && sql.couldNotBegin && !isPermanent(error);
+    if (isRefused || (!isConflict && sql.isTransient(error))) {
       // The same error, such as a closed connection, may concern this message or all of them.
       await this.#database.recovery.probe().catch(() => {
         this.mustPause = true;
       });
     }
-    if (failed && !this.mustPause && isOutageAtBegin(error)) {
-      return await super.giveBack(tx, message, { failed: false, error, delayMs: refusedDelayMs });
-    }
-    const isCounted = failed && !isConflict && !this.mustPause;
+    const isCounted = failed && !isConflict && !isRefused && !this.mustPause;
     // The handler may have committed SQL by itself, and would do so again for every message.
     this.mustPause ||= error instanceof LockdConfigError && error.outcomeUnknown;
-    await super.giveBack(tx, message, { failed: isCounted, error });
+    const delayMs = isRefused ? refusedDelayMs : 0;
+    await super.giveBack(tx, message, { failed: isCounted, error, delayMs });
   }
 }

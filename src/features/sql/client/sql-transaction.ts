@@ -17,6 +17,7 @@ import { updatePauseMs } from "../../../client/retry/backoff.ts";
 import { giveUp, type RetryPolicy, retry, retryAfter } from "../../../client/retry/retry.ts";
 import { transactionOverError } from "../../../client/txn/transaction-messages.ts";
 import type { StoreTransaction } from "../../../client/txn/txn-ports.ts";
+import { isRefusedConnection } from "../platform/failures.ts";
 import { watchForDeadlocks } from "./deadlocks.ts";
 import {
   CommittedWithoutSql,
@@ -34,18 +35,6 @@ import type { Recovery } from "./recovery.ts";
 const lookUpMsMax = 30_000;
 
 type OpenTransaction = DecidingTransaction<unknown> | ResourceTransaction<unknown>;
-
-/** The errors with which a deciding database has failed to begin a transaction. */
-const beginErrors = new WeakSet<LockdError>();
-
-/**
- * True if the database was unavailable before the transaction's first statement. The job cannot
- * have caused that, and a probe may miss it, because a full pooler refuses only some logins.
- */
-export function isOutageAtBegin(error: unknown): boolean {
-  const isOutage = error instanceof LockdError && error.code === "database_unavailable";
-  return isOutage && beginErrors.has(error);
-}
 
 /**
  * The caller runs its SQL, and then calls `writeRows` and `commit`. It calls `rollBack` instead of
@@ -70,6 +59,11 @@ export function isOutageAtBegin(error: unknown): boolean {
 export class SqlTransaction<Handle> {
   /** True unless it is certain that nothing is committed. */
   mayHaveCommitted = false;
+  /**
+   * True if the deciding database has refused the connection, so that no statement was sent. A
+   * probe may miss that outage, because a full pooler refuses only some logins.
+   */
+  couldNotBegin = false;
   readonly #recovery: Recovery<Handle>;
   readonly #txnId: string;
   readonly #longestTtlMs: () => number;
@@ -240,7 +234,7 @@ export class SqlTransaction<Handle> {
     }
     this.#deciding = this.#beginIn(adapter);
     this.#deciding.catch((error: unknown) => {
-      if (error instanceof LockdError) beginErrors.add(error);
+      this.couldNotBegin = isRefusedConnection(error);
     });
     return this.#deciding;
   }

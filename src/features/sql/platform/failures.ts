@@ -138,6 +138,15 @@ export function diagnose(error: unknown): Diagnosis {
   return { kind, text: `PostgreSQL: ${cause} (SQLSTATE ${state})` };
 }
 
+/** How lockd, drivers and poolers say that a wait for a connection has run out. */
+const timeouts = /not responded within|time(d )?out|in the given time/i;
+
+/** True for an outage other than a timeout, which a job that fills its own pool would get too. */
+export function isRefusedConnection(error: unknown): boolean {
+  const isOutage = error instanceof LockdError && error.code === "database_unavailable";
+  return isOutage && !timeouts.test(error.message);
+}
+
 /** For a failure to connect, or of one of lockd's own statements. */
 export function databaseFailure(error: unknown): LockdError {
   if (error instanceof LockdError) return error;

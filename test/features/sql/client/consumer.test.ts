@@ -1,6 +1,7 @@
 /** Consumers whose handlers run in a transaction with a database. */
 import { expect, test } from "vitest";
 import { startConsumers } from "../../../../src/client/consumers/consumer-group.ts";
+import { PermanentError } from "../../../../src/client/queue/permanent-error.ts";
 import { sessionFixture } from "../../../client/leases/session-fixture.ts";
 import { databaseFixture } from "./fixture.ts";
 
@@ -97,6 +98,7 @@ test("an outage of the database costs a message one delivery and no failure", as
 test.for([
   { lost: "begin", how: "throws", failures: 0 },
   { lost: "begin", how: "swallows", failures: 0 },
+  { lost: "begin", how: "replaces", failures: 0 },
   { lost: "sql", how: "throws", failures: 1 },
 ])(
   "a connection that fails once at $lost counts $failures failures if the handler $how that",
@@ -121,6 +123,7 @@ test.for([
             .sql((db) => db.insert("orders", `${message.attempts}:${message.failureAttempts}`))
             .catch((error: unknown) => {
               if (how === "throws") throw error;
+              if (how === "replaces") throw new Error("the order has failed");
             });
         },
       },
@@ -155,6 +158,54 @@ test("a job whose connection is refused each time is delivered once a second", a
   ]);
   await clock.advance(2_500);
   expect([attempts, server.openTransactions]).toEqual([[1, 2, 3], 0]);
+});
+
+test.for([
+  { thrown: new Error("the order has failed"), deliveries: 3, dead: 0 },
+  { thrown: new PermanentError("the order has failed"), deliveries: 1, dead: 1 },
+])(
+  "in an outage, 20 workers that throw $thrown.name use $deliveries deliveries in 2.5 s",
+  async ({ thrown, deliveries, dead }) => {
+    const { shop, client, server, clock } = await databaseFixture();
+    await client.enqueue("orders", "1", { maxAttempts: 1 });
+    server.crash();
+    let count = 0;
+    await using _group = startConsumers(client, [
+      {
+        queue: "orders",
+        workers: 20,
+        database: shop,
+        onError() {},
+        handler: async ({ tx }) => {
+          count += 1;
+          await tx.sql((db) => db.insert("orders", "1")).catch(() => Promise.reject(thrown));
+        },
+      },
+    ]);
+    await clock.advance(2_500);
+    const [queue] = await Array.fromAsync(client.queues.list());
+    expect([count, queue?.dead]).toEqual([deliveries, dead]);
+  },
+);
+
+test("a worker pauses in an outage although its handler throws an error of its own", async () => {
+  const { shop, client, server, clock } = await databaseFixture();
+  await client.enqueue("orders", "1");
+  server.crash();
+  const attempts: number[] = [];
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      onError() {},
+      handler: async ({ message, tx }) => {
+        attempts.push(message.attempts);
+        await tx.sql((db) => db.insert("orders", "1")).catch(() => Promise.reject(new Error()));
+      },
+    },
+  ]);
+  await clock.advance(60_000);
+  expect(attempts).toEqual([1]);
 });
 
 test("serialization failures count against neither message nor worker", async () => {
