@@ -1,5 +1,6 @@
 /** Consumers whose handlers run in a transaction with a database. */
 import { expect, test } from "vitest";
+import { failure } from "../../../../src/api/errors.ts";
 import { startConsumers } from "../../../../src/client/consumers/consumer-group.ts";
 import { PermanentError } from "../../../../src/client/queue/permanent-error.ts";
 import { sessionFixture } from "../../../client/leases/session-fixture.ts";
@@ -206,6 +207,63 @@ test("a worker pauses in an outage although its handler throws an error of its o
   ]);
   await clock.advance(60_000);
   expect(attempts).toEqual([1]);
+});
+
+test("a job whose connection is refused during a stop comes again at once", async () => {
+  let isDue = false;
+  const { shop, client, clock } = await databaseFixture({
+    fault: (statement) => {
+      if (!isDue || statement !== "begin") return undefined;
+      isDue = false;
+      return "lost request";
+    },
+  });
+  await client.enqueue("orders", "1");
+  const stopping = Promise.withResolvers<void>();
+  const group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      handler: async ({ tx }) => {
+        await stopping.promise;
+        isDue = true;
+        await tx.sql((db) => db.insert("orders", "1"));
+      },
+    },
+  ]);
+  await clock.advance(100);
+  const stopped = group.stop();
+  stopping.resolve();
+  await stopped;
+  await using message = await client.dequeue("orders", { owner: "other", waitMs: 0 });
+  expect([message?.attempts, message?.failureAttempts]).toEqual([2, 0]);
+});
+
+test.for([
+  failure("database_unusable", "a statement of the driver has failed"),
+  failure("database_unavailable", "timeout exceeded when trying to connect"),
+])("a begin that fails once with $message counts a failure", async (error) => {
+  let isDue = false;
+  const { shop, client, server, clock } = await databaseFixture({
+    travel: (statement) => {
+      if (!isDue || statement !== "begin") return;
+      isDue = false;
+      throw error;
+    },
+  });
+  await client.enqueue("orders", "1");
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      handler: async ({ message, tx }) => {
+        isDue = message.attempts === 1;
+        await tx.sql((db) => db.insert("orders", `${message.attempts}:${message.failureAttempts}`));
+      },
+    },
+  ]);
+  await clock.advance(120_000);
+  expect(server.table("orders")).toEqual(["2:1"]);
 });
 
 test("serialization failures count against neither message nor worker", async () => {

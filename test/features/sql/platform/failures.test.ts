@@ -1,8 +1,10 @@
 /** Errors of ORMs that postgres-drivers.test.ts does not provoke. */
 import { expect, test } from "vitest";
 import {
+  databaseFailure,
   diagnose,
   isConnectionLost,
+  isRefusedConnection,
   sqlState,
 } from "../../../../src/features/sql/platform/failures.ts";
 
@@ -35,6 +37,17 @@ test.each([
   ["password authentication failed for user 'app'", "unusable"],
 ])("a pooler's XX000 with %j is %s", (message, kind) => {
   expect(diagnose({ severity: "FATAL", code: "XX000", message }).kind).toBe(kind);
+});
+
+test.each([
+  [{ severity: "FATAL", code: "53300", message: 'too many connections for role "runtime"' }, true],
+  [{ code: "ECONNREFUSED", message: "connect ECONNREFUSED 127.0.0.1:5432" }, true],
+  [{ message: "timeout exceeded when trying to connect" }, false],
+  [{ message: "Timed out fetching a new connection from the connection pool" }, false],
+  [{ message: "Unable to start a transaction in the given time" }, false],
+  [{ message: "PostgreSQL has not responded within 0.2 s" }, false],
+])("whether %j is a refused connection: %s", (error, isRefused) => {
+  expect(isRefusedConnection(databaseFailure(error))).toBe(isRefused);
 });
 
 test("an internal error of the server itself is no outage", () => {
