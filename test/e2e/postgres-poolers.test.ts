@@ -51,6 +51,7 @@ test("the pooler's unknown user is a usage error, and its outage is none", async
   expect(await exitCode()).toBe(2);
   gate.refusal = full;
   expect(await exitCode()).toBe(8);
+  expect((await shop.supervise("work orders", "true", database.bareUrl).ended).code).toBe(8);
 });
 
 test("a store opens although a full pooler refuses its first three requests", async (context) => {
