@@ -4,6 +4,7 @@ import { MessageTransactions } from "../../../client/consumers/message-transacti
 import type { Message } from "../../../client/queue/message.ts";
 import { meansMessageLost } from "../../../client/queue/message-fields.ts";
 import { isPermanent } from "../../../client/queue/permanent-error.ts";
+import { isFatal } from "../../../client/queue/retry-pauses.ts";
 import type { RunOptions } from "../../../client/txn/running-transaction.ts";
 import type { HandlerFailure } from "../../../client/txn/txn-ports.ts";
 import { untilAborted } from "../../../platform/pause.ts";
@@ -52,7 +53,9 @@ export class DatabaseMessages<Handle> extends MessageTransactions<
     const { sqlTransaction: sql } = tx;
     const isConflict = sql.isConflict(error);
     await sql.rollBack();
-    const isRefused = failed && sql.couldNotBegin && !isPermanent(error);
+    // These errors are the handler's own, and a pause for a fatal one would end the whole group.
+    const isOwnFault = isPermanent(error) || isFatal(error);
+    const isRefused = failed && sql.couldNotBegin && !isOwnFault;
     if (isRefused || (!isConflict && sql.isTransient(error))) {
       // The same error, such as a closed connection, may concern this message or all of them.
       await this.#database.recovery.probe().catch(() => {

@@ -209,6 +209,28 @@ test("a worker pauses in an outage although its handler throws an error of its o
   expect(attempts).toEqual([1]);
 });
 
+test("a handler's invalid call in an outage fails its job, and not the group", async () => {
+  const { shop, client, server, clock } = await databaseFixture();
+  await client.enqueue("orders", "1");
+  server.crash();
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      onError() {},
+      handler: async ({ message, tx }) => {
+        await tx
+          .sql((db) => db.insert("orders", `${message.attempts}:${message.failureAttempts}`))
+          .catch(() => client.describe(""));
+      },
+    },
+  ]);
+  await clock.advance(100);
+  server.restart();
+  await clock.advance(120_000);
+  expect(server.table("orders")).toEqual(["2:1"]);
+});
+
 test("a job whose connection is refused during a stop comes again at once", async () => {
   let isDue = false;
   const { shop, client, clock } = await databaseFixture({
