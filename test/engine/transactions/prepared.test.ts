@@ -312,3 +312,11 @@ describe("a prepared transaction", () => {
     }
   });
 });
+
+test("a commit that was never prepared here does not confirm a database's commit", async () => {
+  const { engine } = testEngine();
+  // A server of 0.2.0 ignores the decider of a report, and so records this.
+  await engine.transactions.decide({ txnId, state: "commit" });
+  expect(await send(engine, "commit")).toBe("txn_not_found");
+  expect(await send(engine, "rollback")).toBe("commit");
+});
