@@ -53,6 +53,11 @@ export function isDamage(error: unknown): boolean {
   return error instanceof LockdError && error.code === "store_corrupt";
 }
 
+/** For `catch`: treats a damaged object as absent. @throws any other error */
+export function ignoreDamage(error: unknown): undefined {
+  if (!isDamage(error)) throw error;
+}
+
 /**
  * Runs `read` and returns its value, or the reason if the object is damaged: one damaged object
  * must not hide the others in a list. @throws any other error

@@ -9,7 +9,7 @@ import type { ResolveResult } from "../../api/transactions.ts";
 import { type Monotonic, within } from "../../ports/clock.ts";
 import type { NamedObject } from "../../ports/store.ts";
 import { txnReplayIntervalMs, txnReplayRecordsMax, txnReplayRunMsMax } from "../limits.ts";
-import { callStore } from "../store-failure.ts";
+import { callStore, scanPages, unlessDamaged } from "../store-failure.ts";
 import type { SweepPhase } from "../sweep/sweeper.ts";
 import { type Finisher, markerPhase } from "./apply/finisher.ts";
 import { type OutcomeApplier, stateOrThrow, type TxnStatus } from "./apply/outcome-applier.ts";
@@ -21,6 +21,7 @@ import { decodeTxn } from "./txn-codec.ts";
 import type { SweepMode } from "./txn-meter.ts";
 import {
   isDecided,
+  isKey,
   isLocal,
   isPrepared,
   type Outcome,
@@ -115,6 +116,25 @@ export class Recovery {
     if (this.#isStarting) return within(clock, txnReplayRunMsMax, this.started);
     const scan = this.#scanIfDue();
     return scan && within(clock, txnReplayInlineMsMax, scan);
+  }
+
+  /**
+   * Applies the commits that a process has recorded and not applied to all keys, because a query
+   * reads only the keys. The only writer of a store does that when it starts. @throws store errors
+   */
+  async beforeQuery(): Promise<void> {
+    const { store, settings } = this.#deps;
+    if (store.capabilities.exclusive) return await this.beforeDequeue();
+    const isOpen = (one: Participant): boolean =>
+      !one.applied && isKey(one) && isLocal(settings, one);
+    for await (const page of scanPages(store, txnPrefix, { limit: txnReplayRecordsMax })) {
+      const commits = page.flatMap(({ name, bytes }) => {
+        const read = unlessDamaged(() => decodeTxn(name, bytes));
+        return "value" in read && read.value.state === "commit" ? read.value : [];
+      });
+      const unapplied = commits.filter(({ participants }) => participants.some(isOpen));
+      await this.#recoverAll(unapplied, "transparent");
+    }
   }
 
   /** Starts no further scans, and waits for the one in progress. */

@@ -1,6 +1,9 @@
 /** Transactions that are too large for one write. */
 import { expect, test } from "vitest";
-import { batchStepsMax } from "../../../src/ports/store.ts";
+import type { Engine } from "../../../src/engine/engine.ts";
+import { batchStepsMax, StoreFailure } from "../../../src/ports/store.ts";
+import { settled } from "../../support/manual-clock.ts";
+import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
 const count = batchStepsMax + 44;
@@ -47,4 +50,101 @@ test.each([
   }
   expect((await engine.transactions.replay({ txnId })).state).toBe("commit");
   await engine.close();
+});
+
+const keys = Array.from({ length: count }, (_, at) => `k${1000 + at}`);
+const last = { key: keys.at(-1), public: true };
+
+/** A store whose only writer has recorded a commit, applied it to half of its keys, and stopped. */
+async function halfApplied(exclusive: boolean): Promise<ScriptedStore> {
+  const { engine, store } = testEngine({ store: new ScriptedStore({ exclusive }) });
+  for (const key of keys) {
+    const lease = await engine.acquire({ key, owner: "w", txnId });
+    await engine.update(lease, Buffer.from('{"new":true}'));
+    if (key !== last.key) continue;
+    await engine.attachments.attach({ ...lease, name: "a" }, Buffer.from("attached"));
+  }
+  store.scripts.push({ kind: "work" }, { kind: "work" }, { kind: "wait", until: never });
+  void engine.transactions.decide({ txnId, state: "commit" });
+  await settled();
+  expect(store.scripts).toEqual([]);
+  return store;
+}
+
+const never = new Promise(() => {});
+
+test("reads of a key agree on a commit that is recorded, but not yet applied to it", async () => {
+  const store = await halfApplied(false);
+  const { engine } = testEngine({ store });
+  const applies = store.applies;
+  const { exists, version, etag } = await engine.get(last);
+  expect([exists, version]).toEqual([true, 1]);
+  expect(await engine.describe(last)).toMatchObject({ version, stateEtag: etag, owner: "w" });
+  expect((await engine.attachments.list(last)).attachments).toMatchObject([{ name: "a" }]);
+  expect((await engine.attachments.retrieve({ ...last, name: "a" })).attachment.size).toBe(8);
+  expect(store.applies).toBe(applies);
+});
+
+test("a read fails if it cannot learn the outcome, unless the transaction is damaged", async () => {
+  const store = await halfApplied(false);
+  const { engine, clock } = testEngine({ store });
+  const get = store.get.bind(store);
+  let failure = new StoreFailure("failed", "the disk is gone");
+  store.get = (name) => (name.endsWith(txnId) ? Promise.reject(failure) : get(name));
+  const failed = expect(engine.get(last)).rejects.toMatchObject({ code: "store_failed" });
+  await clock.advance(5_000);
+  await failed;
+  failure = new StoreFailure("corrupt", "the record is damaged");
+  expect((await engine.get(last)).exists).toBe(false);
+});
+
+test.each([
+  ["without a server", false],
+  ["of a server that has just started", true],
+])("a query %s finds all of a commit that a dead process has recorded", async (_, exclusive) => {
+  const { engine } = testEngine({ store: await halfApplied(exclusive) });
+  expect((await engine.queries.keys({ limit: 1_000 })).keys).toEqual(keys);
+});
+
+test("a process finishes such a commit for a query, however recently it has looked", async () => {
+  const { engine, store } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
+  expect((await engine.queries.keys({})).keys).toEqual([]);
+  for (const [name, object] of (await halfApplied(false)).objects) store.objects.set(name, object);
+  expect((await engine.queries.keys({ limit: 1_000 })).keys).toEqual(keys);
+});
+
+/** Stages a state, and returns its lease. */
+async function stage(engine: Engine, text: string) {
+  const lease = await engine.acquire({ key: "k", owner: "w", txnId });
+  await engine.update(lease, Buffer.from(text));
+  return lease;
+}
+
+test.each([
+  ["replaces its draft and commits", false],
+  ["commits, and stages a draft under the same id", true],
+])("a slow reader sees no draft if the holder %s", async (_, isReused) => {
+  const { engine: writer, store } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
+  const lease = await stage(writer, '"draft"');
+  const get = store.get.bind(store);
+  store.get = async (name) => {
+    if (!name.endsWith(txnId)) return await get(name);
+    store.get = get;
+    await writer.update(lease, Buffer.from('"final"'));
+    await writer.transactions.decide({ txnId, state: "commit" });
+    await settled();
+    const markers = new Map(store.objects);
+    if (isReused) await stage(writer, '"draft"');
+    return markers.get(name);
+  };
+  const { body } = await testEngine({ store }).engine.get({ key: "k", public: true });
+  expect(Buffer.from(body as Uint8Array).toString()).toBe('"final"');
+});
+
+test("a key without staged changes costs a reader one read", async () => {
+  const { engine, store } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
+  await engine.acquire({ key: "k", owner: "w", txnId });
+  const gets = store.gets;
+  await engine.get({ key: "k", public: true });
+  expect(store.gets - gets).toBe(1);
 });
