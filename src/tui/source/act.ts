@@ -1,15 +1,16 @@
 /** Carries out an action that the user has confirmed. */
+
 import { pagesOf } from "../../api/call.ts";
 import { failure } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { literalKey } from "../../api/names.ts";
-import type { DeadLetterSelection } from "../../api/queues.ts";
+import type { DeadLetter, DeadLetterSelection } from "../../api/queues.ts";
 import { retryText } from "../../cli/queue/retry.ts";
 import { BulkChange } from "../../client/queue/bulk-change.ts";
 import { describeFailure, plural } from "../../platform/text.ts";
 import type { Action, QueueName } from "./dashboard-source.ts";
 
-/** Dead letters that a redrive or purge reads, and then changes at once. */
+/** Dead letters that a redrive or purge reads in one call. */
 const deadLettersPerPage = 50;
 
 type Release = Action & { readonly kind: "release" };
@@ -59,7 +60,10 @@ async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSi
       .filter(({ diedAtUnix }) => diedAtUnix <= diedByUnix)
       .slice(0, left);
     // Name each by its id: a call for the whole queue would include newer dead letters.
-    await Promise.all(counted.map(({ messageId }) => change({ messageId }).catch(unlessGone)));
+    const changeOne = ({ messageId }: DeadLetter) => change({ messageId }).catch(unlessGone);
+    if (kind === "purge") await Promise.all(counted.map(changeOne));
+    // One at a time: a listing does not name the groups, which must keep their order.
+    else for (const letter of counted) await changeOne(letter);
     left -= counted.length;
     cursor = page.cursor;
   } while (cursor !== undefined && left > 0);

@@ -250,3 +250,18 @@ test("any other failure of the overview fails the poll", async () => {
     code: "shutdown_draining",
   });
 });
+
+test("a redrive keeps the order of a group whose first payload is large", async () => {
+  const { engine, source } = made();
+  const takeSize = async (settle: "ack" | "nack"): Promise<number | undefined> => {
+    const [delivery] = await engine.queues.dequeue({ ...jobs, owner: "w", waitSeconds: 1 });
+    await engine.queues[settle]({ ...delivery });
+    return delivery?.payloadBytes;
+  };
+  for (const size of [9_000, 1]) {
+    await engine.queues.enqueue({ ...jobs, group: "g", maxAttempts: 1 }, Buffer.alloc(size));
+    await takeSize("nack");
+  }
+  await source.act({ kind: "redrive", ...jobs, count: 2, isAtLeast: false }, signal);
+  expect([await takeSize("ack"), await takeSize("ack")]).toEqual([9_000, 1]);
+});
