@@ -1,16 +1,12 @@
 /** Nothing of finished work stays reachable, although it has left a listener on its signal. */
 import { getEventListeners } from "node:events";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { startConsumers } from "../../src/client/consumers/consumer-group.ts";
 import type { ConsumerConfig } from "../../src/client/consumers/consumer-types.ts";
 import { settled } from "../../src/testing/manual-clock.ts";
 import { databaseFixture } from "../features/sql/client/fixture.ts";
+import { collectGarbage } from "../support/open-resources.ts";
 import { until } from "../support/until.ts";
-
-setFlagsFromString("--expose-gc");
-const collect = runInNewContext("gc") as () => void;
 
 const runs = 10;
 const timeoutMs = 60_000;
@@ -74,7 +70,7 @@ test.for(Object.entries(ways))("%s", async ([, way]) => {
   fixture.lockd.calls.length = 0;
   // One collection sometimes leaves an object that the next one frees. A leak outlasts them all.
   await until(() => {
-    collect();
+    collectGarbage();
     // A worker that waits may still refer to its last message.
     expect(finished.slice(0, -1).filter((one) => one.deref())).toHaveLength(0);
   });

@@ -23,6 +23,7 @@ import { queryTxnCases } from "./query-txn-cases.ts";
 import { selectorCases } from "./selector-cases.ts";
 import { suites } from "./suites.ts";
 import { txnWatchCases } from "./txn-watch-cases.ts";
+import { unreadRowCases } from "./unread-body-cases.ts";
 
 /** The groups with a case that queries, mutates or watches. Every other group must pass. */
 const needFeatures = new Set([
@@ -39,6 +40,7 @@ const needFeatures = new Set([
   txnWatchCases,
   exactKeyCases,
   observedModifyCases,
+  unreadRowCases,
 ]);
 
 /** The API lists these four calls of the core under `queries` and `observation`. */

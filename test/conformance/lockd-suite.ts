@@ -7,11 +7,14 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LockdError } from "../../src/api/errors.ts";
 import type { AcquireRequest, AcquireResult, LeaseAddress } from "../../src/api/keys.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
+import { expectNothingOpen } from "../support/open-resources.ts";
 import { until } from "../support/until.ts";
 
 export interface OpenedLockd {
   readonly lockd: Lockd;
   readonly close: () => Promise<void>;
+  /** The files of bodies and the requests that are still open. */
+  readonly leftOpen?: () => readonly string[];
 }
 
 /**
@@ -150,7 +153,7 @@ export function describeLockd(
       fixture.lockd = opened.lockd;
     });
     afterAll(async () => {
-      await opened?.close();
+      await expectNothingOpen(opened?.leftOpen ?? (() => [])).finally(() => opened?.close());
     });
     for (const cases of groups) cases(fixture);
   });

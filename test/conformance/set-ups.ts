@@ -17,6 +17,7 @@ import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-stor
 import { type AccessMode, openStore } from "../../src/storage/open.ts";
 import { MemoryBlobs } from "../support/memory-blobs.ts";
 import { NaiveIndex } from "../support/naive-index.ts";
+import { openFiles, openRequests } from "../support/open-resources.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
 import type { Tier } from "../tiers.ts";
 import { describeLockd, type OpenedLockd, patient } from "./lockd-suite.ts";
@@ -31,6 +32,7 @@ function inDirectory(open: (directory: string) => Promise<OpenedLockd> | OpenedL
     const opened = await open(directory);
     return {
       lockd: opened.lockd,
+      leftOpen: () => [...openFiles(`${directory}/content/`), ...(opened.leftOpen?.() ?? [])],
       close: async () => {
         await opened.close();
         await rm(directory, { recursive: true, force: true });
@@ -42,6 +44,7 @@ function inDirectory(open: (directory: string) => Promise<OpenedLockd> | OpenedL
 function closing(lockd: Engine | LocalLockd | HttpLockd, server?: RealServer): OpenedLockd {
   return {
     lockd,
+    leftOpen: () => (server === undefined ? [] : openRequests(server.url)),
     close: async () => {
       await lockd.close();
       await server?.stop();

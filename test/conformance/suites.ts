@@ -33,6 +33,7 @@ import { txnPreparedCases } from "./txn-prepared-cases.ts";
 import { txnQueueCases } from "./txn-queue-cases.ts";
 import { txnWatchCases } from "./txn-watch-cases.ts";
 import { stagedUniqueKeyCases, uniqueKeyCases } from "./unique-key-cases.ts";
+import { unreadPayloadCases, unreadRowCases, unreadStateCases } from "./unread-body-cases.ts";
 
 export const suites = {
   keys: [
@@ -60,6 +61,8 @@ export const suites = {
     namesCases,
     overviewCases,
     changeCases,
+    unreadStateCases,
+    unreadRowCases,
   ],
   queues: [
     enqueueCases,
@@ -83,6 +86,7 @@ export const suites = {
     cancelCases,
     outcomeCases,
     scheduleCases,
+    unreadPayloadCases,
   ],
   transactions: [
     txnCommitCases,

@@ -25,7 +25,7 @@ export type BodySource =
 /** A function is called once per attempt, so its body can be resent without buffering. */
 export type BodyInput = BodySource | (() => BodySource | Promise<BodySource>);
 
-/** Body that can be consumed once. Dispose to free the connection. */
+/** Body that can be consumed once. If unread, `close` or garbage collection frees its connection. */
 export interface OnceBody extends AsyncDisposable {
   /** Length in bytes, if the server reported it. */
   readonly size?: number;

@@ -3,6 +3,7 @@ import { type FileHandle, open, unlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { ReplayableBody } from "../../api/bodies.ts";
+import { closeWhenForgotten } from "../close-when-forgotten.ts";
 import { writableTmpdir } from "./replace-file.ts";
 
 /** One-shot bodies up to this size are kept in memory for a retry, longer ones in a file. */
@@ -45,9 +46,8 @@ export async function spoolBody(
     throw error;
   }
   if (file === undefined) return { body: Buffer.concat(chunks), dispose: () => Promise.resolve() };
-  const handle = file;
   const truncatedError = () => new Error("the temporary file of the body became shorter");
-  return { body: fileBody(handle, bytes, truncatedError), dispose: () => handle.close() };
+  return { body: fileBody(file, bytes, truncatedError), dispose: closeWhenForgotten(file) };
 }
 
 /** Opens a private temporary file and unlinks it at once. */

@@ -24,6 +24,7 @@ import {
 } from "../../../client/calls/signatures.ts";
 import { secondsOrNone } from "../../../client/queue/queue-admin.ts";
 import { QueueCalls } from "../../../client/queue/queue-calls.ts";
+import { closeWhenForgotten } from "../../../platform/close-when-forgotten.ts";
 import { likelyMistakes } from "../lql/likely-mistakes.ts";
 import { checkSelector } from "../lql/selector/check-selector.ts";
 import { parseSelector } from "../lql/selector/parse-selector.ts";
@@ -178,10 +179,12 @@ class DocumentRowStream implements DocumentRows {
   readonly namespace: string;
   readonly #documents: QueryDocuments;
   readonly #reader: object;
+  readonly #close: () => Promise<void>;
 
   constructor(documents: QueryDocuments, namespace: string, reader: object) {
     this.#reader = reader;
     this.#documents = documents;
+    this.#close = closeWhenForgotten(documents);
     this.namespace = namespace;
   }
 
@@ -225,7 +228,7 @@ class DocumentRowStream implements DocumentRows {
   }
 
   close(): Promise<void> {
-    return this.#documents.close();
+    return this.#close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
