@@ -1,8 +1,19 @@
 /** The seeded bugs in the handling of clock changes. */
-import { RecordKind } from "../../../src/engine/records/record-kind.ts";
+import { dedupeCodec } from "../../../src/engine/queues/groups-and-dedupe.ts";
+import { queueConfigCodec } from "../../../src/engine/queues/queue-config.ts";
+import { type Codec, RecordKind } from "../../../src/engine/records/record-kind.ts";
 import { StoreClock } from "../../../src/engine/store-clock/store-clock.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
+
+/** Makes all periods of a kind of record count the time of a power-off, or none. */
+function counting<Value>(codec: Codec<Value>, countsDowntime: boolean): () => void {
+  const { shiftTimes } = codec;
+  const wrong: typeof shiftTimes = (value, shift) =>
+    shiftTimes?.(value, (period) => shift({ ...period, countsDowntime })) ?? value;
+  Object.assign(codec, { shiftTimes: wrong });
+  return () => void Object.assign(codec, { shiftTimes });
+}
 
 export const clockMutants: readonly Mutant[] = [
   {
@@ -18,5 +29,20 @@ export const clockMutants: readonly Mutant[] = [
     name: "a step ends leases",
     bug: "leases that were running when the clock was set are judged by the new time",
     install: () => replaced(RecordKind.prototype, "afterClockSteps", () => (value) => value),
+  },
+  {
+    name: "long windows stand still",
+    bug: "a daily job is dropped as a duplicate after the machine was off",
+    install: () => counting(dedupeCodec, false),
+  },
+  {
+    name: "short windows run on",
+    bug: "a repeat from the outbox is not recognised after the machine was off",
+    install: () => counting(dedupeCodec, true),
+  },
+  {
+    name: "a rate stands still",
+    bug: "a queue delivers nothing although its period has passed while the machine was off",
+    install: () => counting(queueConfigCodec, false),
   },
 ];

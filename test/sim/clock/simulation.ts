@@ -11,6 +11,7 @@ import type { Mutant } from "../mutant.ts";
 import { Rng } from "../rng.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
+import { Periods } from "./periods.ts";
 
 const second = 1_000;
 const minute = 60 * second;
@@ -42,6 +43,8 @@ class ClockSimulation {
   readonly machine: VirtualMachine;
   granted = 0;
   delivered = 0;
+  /** Only in the seeds whose wall clock is always right. */
+  readonly periods: Periods | undefined;
   readonly #rng: Rng;
   readonly #held = new Map<string, Held>();
   /** True times at which messages are due. */
@@ -66,10 +69,16 @@ class ClockSimulation {
     this.machine = deps.machine;
     this.trace = deps.trace;
     this.#engine = engine;
+    const violate = (name: string, text: string): void => this.#violated("period", name, text);
+    this.periods = deps.rng.chance(0.3) ? new Periods({ ...deps, violate }) : undefined;
   }
 
   async run(): Promise<void> {
-    for (let event = 0; event < eventsMax; event += 1) await this.#event();
+    await this.periods?.start(this.#engine);
+    for (let event = 0; event < eventsMax; event += 1) {
+      await this.#event();
+      await this.periods?.use(this.#engine);
+    }
     this.#note("the clock is right from now on");
     this.machine.setWall(0);
     this.#wallIsRight = true;
@@ -89,7 +98,7 @@ class ClockSimulation {
     else if (dice < 0.5) await this.#renew(key);
     else if (dice < 0.58) await this.#enqueue();
     else if (dice < 0.66) await this.#dequeue();
-    else if (dice < 0.74) this.#setWall(rng.pick(wrongByMs));
+    else if (dice < 0.74) this.#setWall(this.#wrongByMs());
     else if (dice < 0.78) await this.#sleep(rng.between(0, 2 * hour));
     else if (dice < 0.84) await this.#restart();
     else if (dice < 0.88) await this.#reboot(rng.between(5 * second, 2 * day));
@@ -171,6 +180,10 @@ class ClockSimulation {
     }
   }
 
+  #wrongByMs(): number {
+    return this.periods === undefined ? this.#rng.pick(wrongByMs) : 0;
+  }
+
   #setWall(aheadMs: number): void {
     this.#note(`clock set to ${aheadMs} ms ahead`);
     this.machine.setWall(aheadMs);
@@ -199,7 +212,7 @@ class ClockSimulation {
   }
 
   async #reboot(offMs: number): Promise<void> {
-    const aheadMs = this.#rng.pick(wrongByMs);
+    const aheadMs = this.#wrongByMs();
     this.#note(`off for ${offMs.toFixed(0)} ms, then ${aheadMs} ms ahead`);
     // A last request, so that the server records its clock before the reboot.
     await this.#engine.status({ key: "a" });
@@ -207,6 +220,7 @@ class ClockSimulation {
     // If the clock was wrong before or after, the downtime is unknown.
     if (!this.#wallIsRight || aheadMs !== 0) this.#due.clear();
     await this.machine.reboot(offMs, aheadMs);
+    this.periods?.poweredOff(offMs);
     this.#wallIsRight = aheadMs === 0;
     await this.machine.advance(this.#rng.between(second, 40 * second));
     await this.#start();
@@ -238,7 +252,8 @@ export async function runClockSeed(
     const simulation = await ClockSimulation.open(seed, options.trace === true);
     await simulation.run();
     const { violations, trace, granted, delivered } = simulation;
-    return { seed, violations, traceHash: trace.hash, trace: trace.lines, granted, delivered };
+    const counts = { granted, delivered, periods: simulation.periods?.decidedByPowerOff ?? 0 };
+    return { seed, violations, traceHash: trace.hash, trace: trace.lines, ...counts };
   } finally {
     restore?.();
   }

@@ -114,7 +114,7 @@ export function checkControls(evidence: Evidence, report: Report): void {
     const isTooFast = leases.some((first, at) =>
       leases.slice(at + 2).some(({ atMs }, between) => {
         const leastMs = ((between + 1) * 1000) / perSecond - rateSlackMs;
-        return atMs - first.atMs < leastMs && !ledger.isRestoredBetween(first.atMs, atMs);
+        return atMs - first.atMs < leastMs;
       }),
     );
     if (!isTooFast) continue;

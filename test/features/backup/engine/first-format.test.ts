@@ -24,7 +24,7 @@ async function take(engine: Engine, queue: string): Promise<string | undefined> 
 }
 
 test("restoring it hours later brings back all its content", async () => {
-  const { engine, clock, result } = await restored(first, 5 * 3_600_000);
+  const { engine, result } = await restored(first, 5 * 3_600_000);
   expect(result).toMatchObject({ messages: 6, deadLetters: 1, bodies: 3, damaged: [] });
   await engine.transactions.recovery.started;
   expect(await read(engine, "small")).toBe('{"n":2}');
@@ -38,7 +38,7 @@ test("restoring it hours later brings back all its content", async () => {
   expect(config.preferredEngine).toBe("scan");
 
   expect([await take(engine, "ordered"), await take(engine, "ordered")]).toEqual(["1", "2"]);
-  expect(await take(engine, "delayed")).toBeUndefined();
+  expect(await take(engine, "delayed")).toBe("later");
   const once = { queue: "once", dedupeKey: "d" };
   expect((await engine.queues.enqueue(once, Buffer.from("z"))).duplicate).toBe(true);
   expect(await take(engine, "once")).toBe("y".repeat(20_000));
@@ -52,6 +52,11 @@ test("restoring it hours later brings back all its content", async () => {
   ]);
   expect([await take(engine, "sent1"), await take(engine, "sent2")]).toEqual([undefined, "sent"]);
   expect((await engine.acquire({ key: "small", owner })).fencingToken).toBeGreaterThan(1e6);
+});
+
+test("restored at once, its delayed message still waits", async () => {
+  const { engine, clock } = await restored(first);
+  expect(await take(engine, "delayed")).toBeUndefined();
   await clock.advance(61_000);
   expect(await take(engine, "delayed")).toBe("later");
 });

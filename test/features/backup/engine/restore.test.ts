@@ -94,10 +94,9 @@ describe("keys", () => {
 });
 
 describe("messages", () => {
-  test("delays, TTLs and dedupe windows keep their remaining time", async () => {
+  test("TTLs and short dedupe windows keep their remaining time", async () => {
     const { engine, clock } = testEngine();
     const { queues } = engine;
-    await queues.enqueue({ queue: "q", delaySeconds: 100 }, Buffer.from("late"));
     await queues.enqueue({ queue: "short", ttlSeconds: 100 }, Buffer.from("short"));
     const once = { queue: "once", dedupeKey: "d", dedupeWindowSeconds: 100 };
     const { messageId } = await queues.enqueue(once, Buffer.from("1"));
@@ -106,14 +105,9 @@ describe("messages", () => {
     const after = again.engine.queues;
     const seen = await after.enqueue(once, Buffer.from("2"));
     expect(seen).toMatchObject({ duplicate: true, messageId });
-    await expect(after.dequeue({ queue: "q", owner, ...noWait })).rejects.toMatchObject({
-      code: "waiting",
-    });
     await again.clock.advance(39_000);
     expect((await after.stats({ queue: "short" })).available).toBe(true);
     await again.clock.advance(2_000);
-    const [late] = await after.dequeue({ queue: "q", owner, ...noWait });
-    expect(late?.payload.toString()).toBe("late");
     expect((await after.stats({ queue: "short" })).available).toBe(false);
     expect((await after.enqueue(once, Buffer.from("3"))).duplicate).toBe(false);
   });
