@@ -31,7 +31,7 @@ const exceptions: [name: string, example: () => unknown, result: unknown][] = [
   ["trailing `++` or `--`", () => mutated("C", "/v=C++"), { v: "C", "v=C": 1 }],
   ["literal names", () => mutated(1, "/v+=5,/v[0]=b"), { v: 1, "v+": 5, "v[0]": "b" }],
   ["quoted numbers", () => mutated("", '/v="3.10",/w="True"'), { v: 3.1, w: true }],
-  ["values on the path", () => mutated(["a"], "/v/b=1"), { v: { b: 1 } }],
+  ["values on the path", () => mutated("a", "/v/b=1"), { v: { b: 1 } }],
   ["all elements", () => mutated(["a", "b"], "/v[]=z"), { v: ["z", "z"] }],
   ["long fractions", () => mutated(0.1, "/v=+0.200000000"), { v: 0.30000000000000004 }],
   ["null", () => finds(null, "/v!=null"), true],

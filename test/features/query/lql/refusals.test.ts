@@ -30,6 +30,31 @@ describe("a place outside an array", () => {
   });
 });
 
+describe("a name in place of an index", () => {
+  test.each([
+    ["/items/qty=2", "/items/0/qty"],
+    ["/items/qty++", "/items/0/qty"],
+    ["/items/qty=-2", "/items/0/qty"],
+    ["time:/items/at=NOW", "/items/0/at"],
+    ["/items{/0/qty=1,/qty=2}", "/items/0/qty"],
+    ["/items/size/width=2", "/items/0/size/width"],
+    ["/items/0/parts/qty=2", "/items/0/parts/0/qty"],
+    ["file:/items/note=note.txt", "/items/0/note"],
+  ])("%s is refused, and shows %s", (lql, shown) => {
+    expect(() => mutated({ items: [{ parts: [1] }] }, lql)).toThrow(
+      expect.objectContaining({ code: "invalid_body", message: expect.stringContaining(shown) }),
+    );
+  });
+
+  test.each(["rm:/t/k", "rm:/t/k/n", "/*/k=c", "/t/*=c"])("%s changes nothing", (lql) => {
+    expect(mutated({ t: ["a"] }, lql)).toEqual({ t: ["a"] });
+  });
+
+  test("may replace an array that an earlier mutation has removed", () => {
+    expect(mutated({ t: ["a"] }, "rm:/t,/t/k=c")).toEqual({ t: { k: "c" } });
+  });
+});
+
 describe("a malformed amount", () => {
   const numeric = ["+-5", "--5", "-+5", "-.50", "+5.", "+05", "+ 5", "+1,50", "+1e999", "+−5"];
   const others = [
@@ -58,7 +83,7 @@ describe("a malformed amount", () => {
 
   test("may replace what an earlier mutation has made of a number", () => {
     expect(mutated({ n: 1 }, "/n/a=1,/n=+-5")).toEqual({ n: "+-5" });
-    expect(mutated({ t: [1] }, "/t/a=1,/t/0=+-5")).toEqual({ t: { a: 1, 0: "+-5" } });
+    expect(mutated({ t: [1] }, "/t/0/a=1,/t/0=+-5")).toEqual({ t: ["+-5"] });
   });
 });
 

@@ -1,6 +1,6 @@
 /** Compiles mutations into an automaton whose states say which edits affect each value. */
 import { failure } from "../../../../api/errors.ts";
-import { hasWildcard, indexOfName, isPosition, type Path, type PathSegment } from "../path.ts";
+import { hasWildcard, indexOfName, type Path, type PathSegment } from "../path.ts";
 import {
   addSteps,
   type BuiltValue,
@@ -36,7 +36,9 @@ function isNotRepeated({ kind }: PathSegment, at: number, path: Path): boolean {
 }
 
 function mayFail(mutation: Mutation): boolean {
-  return mutation.kind === "add" || "malformedAmount" in mutation || mutation.path.some(isPosition);
+  const { kind, path } = mutation;
+  const mayReplaceArray = kind !== "remove" && path.length > 1 && !hasWildcard(path);
+  return kind === "add" || "malformedAmount" in mutation || mayReplaceArray;
 }
 
 /** Mutations compiled for a single pass over a document. */
@@ -256,15 +258,15 @@ export class EditState {
   }
 
   /**
-   * The first cursor whose edit turns an array of `length` elements into an object, by naming a
-   * member or an index past the end. Undefined when the array stays an array.
+   * The first cursor whose edit would turn an array of `length` elements into an object, by naming
+   * a member or an index past the end. Undefined when the array stays an array.
    */
   conversionCursor(length: number): number | undefined {
     const converts = ({ index }: Creator): boolean => index === undefined || index >= length;
     return this.creators.find(converts)?.cursor;
   }
 
-  /** The object that replaces an array, built by the edits from cursor `from` on. */
+  /** The object that replaces an empty array, built by the edits from cursor `from` on. */
   convertedValue(from: number): BuiltValue | undefined {
     return replay(this.cursors.slice(from), new Map()).value;
   }

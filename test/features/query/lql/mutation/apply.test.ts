@@ -49,7 +49,7 @@ describe("what each mutation makes of a document", () => {
     ['{"a":1}', ["/s{/n=1,/m{/k=v}}"], '{"a":1,"s":{"n":1,"m":{"k":"v"}}}'],
     ["{}", ['/u="1"', '/w="a,b"', "/j=[1]"], '{"u":1,"w":"a,b","j":"[1]"}'],
     ['{"t":[{"x":1}]}', ["/t/0/x=5"], '{"t":[{"x":5}]}'],
-    ['{"t":[1]}', ["/t/k=5"], '{"t":{"k":5}}'],
+    ['{"t":[]}', ["/t/k=5"], '{"t":{"k":5}}'],
   ])("%s %j is %s", (before, expressions, after) => {
     expect(applied(before, ...expressions)).toBe(after);
   });
@@ -71,9 +71,9 @@ describe("rules", () => {
     ["an exponent is no integer, but adds", '{"c":1e3}', ["/c++"], '{"c":1001}'],
     ["an index replaces an empty array", '{"t":[]}', ["/t/2=5"], '{"t":{"2":5}}'],
     [
-      "after a name has replaced an array, an index is a name too",
-      '{"t":[1,2]}',
-      ["/t/0=9", "/t/k=5", "/t/1=6"],
+      "after a name has replaced an empty array, an index is a name too",
+      '{"t":[]}',
+      ["/t/k=5", "/t/1=6"],
       '{"t":{"k":5,"1":6}}',
     ],
     ["removed and set again comes last", '{"a":1,"b":2}', ["rm:/a", "/a=3"], '{"b":2,"a":3}'],
@@ -144,6 +144,8 @@ describe("rules", () => {
     [["/a/n++", "rm:/a"], '{"a":{"n":"x"}}'],
     [["/t/0/n++", "/t/k=1"], '{"t":[{"n":null}]}'],
     [["/t/1=5", "rm:/t"], '{"t":[1]}'],
+    [["/t/k=5", "rm:/t"], '{"t":[1]}'],
+    [["/a/t/k=5", "/a=1"], '{"a":{"t":[1]}}'],
     [["/a/n=+-5", "rm:/a"], '{"a":{"n":1}}'],
     [["/n=5", "/n=+-5", "/n=1"], "{}"],
     [["/**++"], '{"a":1,"b":{"c":1}}'],

@@ -109,8 +109,7 @@ function changeLiteral(
       value.elements[index] = changed ?? { kind: "scalar", text: "null" };
       return value;
     }
-    const losesElements = mutation.kind !== "remove" && value.elements.length > 0;
-    if (losesElements && (name === "-" || index >= 0)) throw new Refusal();
+    if (mutation.kind !== "remove" && value.elements.length > 0) throw new Refusal();
   }
   if (mutation.kind === "remove" && value?.kind !== "object") return value;
   const object: Tree = value?.kind === "object" ? value : { kind: "object", members: [] };
