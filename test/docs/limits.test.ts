@@ -20,6 +20,7 @@ an idempotency key | engine/keys/leases/grant idempotencyKeyLengthMax
 the TTL of a lease or delivery | engine/limits leaseTtlSecondsMaxDefault
 a state | engine/limits jsonBytesMaxDefault
 nesting of a state | engine/limits jsonDepthMax
+aliases in YAML input | cli/input/yaml-json aliasesMax aliasedLengthMax
 the body and the result | engine/limits jsonBytesMaxDefault
 the body of a mutate | server/endpoints/keys mutateBodyBytesMax
 one stored record | ports/store recordBytesMax

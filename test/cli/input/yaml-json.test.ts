@@ -1,5 +1,6 @@
 /** States survive the round trip between YAML and JSON. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
+import { Alias } from "yaml";
 import { escapeControls } from "../../../src/api/control-characters.ts";
 import { compactInput, formatState } from "../../../src/cli/state/state-format.ts";
 
@@ -56,6 +57,89 @@ describe("aliases", () => {
   });
 });
 
+describe.each(["", "%YAML 1.1\n---\n"])("tagged data after %j", (directive) => {
+  test.each([
+    ["!!omap [b: 1, a: {c: 2}]", '[{"b":1},{"a":{"c":2}}]'],
+    ["!!pairs [a: 1, a: 2]", '[{"a":1},{"a":2}]'],
+    ["[&m !!omap [&p {a: 1}], *m, *p]", '[[{"a":1}],[{"a":1}],{"a":1}]'],
+    ["<<: !!omap [a: 1, b: 2]", '{"a":1,"b":2}'],
+    ["!!set {a, b}", '{"a":null,"b":null}'],
+    ["- &b !!binary |\n  /wAB\n  aGk=\n- *b", '["/wABaGk=","/wABaGk="]'],
+    ["{!!binary /w== : 1, !!binary /g== : 2, !!binary aGk= : 3}", '{"/w==":1,"/g==":2,"hi":3}'],
+    ["!!timestamp 2001-12-14t21:59:43.10-05:00", '"2001-12-15T02:59:43.100Z"'],
+    ["!!timestamp 2001-12-14 21:59:43.123456000", '"2001-12-14T21:59:43.123456Z"'],
+    ["!!timestamp 0001-01-01T00:00:00Z", '"0001-01-01T00:00:00Z"'],
+    ["!!timestamp 2024-02-30", '"2024-02-30"'],
+    ["!!timestamp 2001-12-14: a", '{"2001-12-14":"a"}'],
+    ["!!merge '<<': {a: !!merge <<}", '{"a":"<<"}'],
+    ["!!str <<: {a: 1}", '{"<<":{"a":1}}'],
+  ])("%j is %s", async (text, expected) => {
+    expect(await json(directive + text)).toBe(expected);
+  });
+});
+
+test("YAML 1.1 has several merges in a map, and underscores in numbers", async () => {
+  expect(await json("%YAML 1.1\n---\n<<: {a: 1}\n<<: {b: 1_000.00000000000000001}")).toBe(
+    '{"a":1,"b":1000.00000000000000001}',
+  );
+});
+
+test("an alias means the last anchor before it", async () => {
+  expect(await json("[&x 1, *x, &x [&x 2, *x], *x]")).toBe("[1,1,[2,2],2]");
+});
+
+/**
+ * The items and characters that the searches of the `yaml` package pass over: for an equal name,
+ * for an alias's anchor, and for the end of a warning's line.
+ */
+async function searchWork(text: string): Promise<number> {
+  const searches = [
+    vi.spyOn(Array.prototype, "some"),
+    vi.spyOn(Array.prototype, "includes"),
+    vi.spyOn(String.prototype, "replace"),
+  ];
+  const resolve = vi.spyOn(Alias.prototype, "resolve");
+  try {
+    await json(text);
+    const searched = searches.flatMap(({ mock }) => mock.contexts as { length: number }[]);
+    const walked = text.length * (1 + resolve.mock.calls.length);
+    return searched.reduce((sum, { length }) => sum + length, walked);
+  } finally {
+    for (const spy of [...searches, resolve]) spy.mockRestore();
+  }
+}
+
+describe("large input", () => {
+  const lines = (count: number, line: (at: number) => string): string =>
+    Array.from({ length: count }, (_, at) => line(1_000 + at)).join("\n");
+
+  test.each<[string, (count: number) => string]>([
+    ["names", (count) => lines(count, (at) => `h${at}: 1`)],
+    ["!!omap entries", (count) => `!!omap\n${lines(count, (at) => `- h${at}: 1`)}`],
+    ["!!set entries", (count) => `!!set\n${lines(count, (at) => `? h${at}`)}`],
+    ["aliases", (count) => lines(count, (at) => `- &a${at} x\n- *a${at}`)],
+    ["merges", (count) => `- &a {a: 1}\n${lines(count, () => "- <<: *a")}`],
+    ["unknown tags on one line", (count) => `[${"!x text, ".repeat(count)}]`],
+  ])("with ten times the %s takes ten times the work", async (_, text) => {
+    // The first call loads modules.
+    await json(text(1));
+    expect(await searchWork(text(1_000))).toBeLessThan(12 * (await searchWork(text(100))));
+  });
+
+  test("that repeats a large anchor too often is refused", async () => {
+    const text = `- &a ${"x".repeat(1_000_000)}\n${lines(1_000, () => "- *a")}`;
+    await expect(json(text)).rejects.toThrow("its aliases exceed 256 MiB");
+  });
+});
+
+test("nesting beyond the parser's reach is refused by name, in both directions", async () => {
+  const deep = `${'{"a":['.repeat(5_000)}${"]}".repeat(5_000)}`;
+  await expect(yaml(deep)).rejects.toThrow(/nested too deeply for YAML; use --type json/);
+  for (const text of [deep, `${"- ".repeat(10_000)}x\n- y`]) {
+    await expect(json(text)).rejects.toThrow(/^f is nested too deeply for YAML/);
+  }
+});
+
 const bomb = Array.from({ length: 9 }, (_, at) => {
   const before = at === 0 ? "x" : `*a${at - 1}`;
   return `a${at}: &a${at} [${Array.from({ length: 10 }, () => before).join(", ")}]`;
@@ -72,7 +156,12 @@ test.each([
   ["a:\n  b:\u00a01", /line 2 has a no-break space/],
   ["a:\u00a01\nb: 2", /line 1 has a no-break space/],
   ["<<: 1", /merges maps only/],
-  ["a: 1\na: 2", /not YAML: Map keys must be unique/],
+  ["a: 1\na: 2", /the name "a" is repeated at line 2, column 1/],
+  ["b:\n  &x a: 1\n  *x : 2", /the name "a" is repeated at line 3, column 3/],
+  ["<<: {a: 1}\n<<: {a: 2}", /the name "<<" is repeated at line 2/],
+  ["!!omap\n- a: 1\n- a: 2", /the name "a" is repeated at line 3/],
+  ["!!set\n? a\n? a", /the name "a" is repeated at line 3/],
+  ["a: 1\nb: c: d", /not YAML: Nested mappings .* at line 2, column 4$/],
 ])("%j is refused", async (text, message) => {
   await expect(json(text)).rejects.toThrow(message);
 });
