@@ -132,6 +132,13 @@ export function quietOnClosedPipe(): void {
 const opening = new Set(["{", "["]);
 const closing = new Set(["}", "]"]);
 
+/** Deeper levels get no more indentation, which grows with the square of the depth. */
+const indentedLevelsMax = 100;
+
+function newLine(depth: number): string {
+  return `\n${"  ".repeat(Math.min(depth, indentedLevelsMax))}`;
+}
+
 /**
  * Indents JSON by two spaces, leaving names, strings and numbers untouched. The input must be valid
  * JSON without white space outside strings.
@@ -152,12 +159,12 @@ export function prettyJson(compact: string): string {
         at += 1;
       } else {
         depth += 1;
-        out += `${character}\n${"  ".repeat(depth)}`;
+        out += character + newLine(depth);
       }
     } else if (closing.has(character)) {
       depth -= 1;
-      out += `\n${"  ".repeat(depth)}${character}`;
-    } else if (character === ",") out += `,\n${"  ".repeat(depth)}`;
+      out += newLine(depth) + character;
+    } else if (character === ",") out += character + newLine(depth);
     else if (character === ":") out += ": ";
     else out += character;
   }
