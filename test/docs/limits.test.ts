@@ -29,6 +29,7 @@ an attachment | engine/keys/attachments/engine-attachments attachmentBytesMaxDef
 the name of an attachment | engine/keys/attachments/engine-attachments attachmentNameBytesMax
 its content type | engine/keys/attachments/engine-attachments attachmentTypeLengthMax
 the name of a queue | api/names queueBytesMax
+a text that .lockd subscribe. | cli/queue/receive textBytesMax
 the attributes of a message | engine/queues/requests attributesBytesMax
 the attributes of a schedule | engine/queues/schedules scheduleAttributesBytesMax
 the content type of a message | engine/queues/requests contentTypeLengthMax
