@@ -1,6 +1,7 @@
 /** What `subscribe` and `queue show` print of long payloads. */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import { gzipSync } from "node:zlib";
 import { afterAll, expect, test } from "vitest";
 import { Sandbox } from "./sandbox.ts";
 
@@ -36,23 +37,26 @@ test("a long text comes in both forms, with its BOM and with controls escaped", 
 test("a text at the limit is printed, and a longer one gets a note", async () => {
   await enqueue("full", Buffer.alloc(textBytesMax, "x"));
   expect(JSON.parse((await subscribe("full")).line).payload?.length).toBe(textBytesMax);
-  const id = await enqueue("above", Buffer.alloc(textBytesMax + 1, "x"));
+  await enqueue("above", Buffer.alloc(textBytesMax + 1, "x"));
   const { line, stderr } = await subscribe("above");
   expect("payload" in JSON.parse(line)).toBe(false);
-  expect(stderr).toMatch(new RegExp(`${id} is above 64 MiB.*payload_base64.*--payload-dir`));
+  expect(stderr).toMatch(/above 64 MiB.*payload_base64.*--payload-dir/);
 });
 
-test("payloads that are not text get one note", async () => {
-  for (const byte of [0xfe, 0xff]) await enqueue("bytes", Buffer.from([byte]));
-  const { stderr } = await sandbox.run(["subscribe", "bytes", "--ack", "--max", "2"]);
-  expect(stderr).toMatch(/^note: a payload is not UTF-8.*payload_base64.*\n$/);
+test.each([
+  ["latin-1", Buffer.from("un café noir", "latin1"), 1],
+  ["utf-16", Buffer.from("\ufefftext", "utf16le"), 1],
+  ["gzip", gzipSync("text"), 0],
+])("two payloads in %s get a note only if they are text", async (queue, payload, notes) => {
+  for (const _ of [1, 2]) await enqueue(queue, payload);
+  const { stderr } = await sandbox.run(["subscribe", queue, "--ack", "--max", "2"]);
+  expect(stderr.match(/^note: a text is not UTF-8.*payload_base64/gm) ?? []).toHaveLength(notes);
 });
 
 test("queue show prints a long text as payload, unless it has only the beginning", async () => {
   const show = async (length: number) =>
     sandbox.run(["queue", "show", "shown", await enqueue("shown", "x".repeat(length))]);
   expect(JSON.parse((await show(70_000)).stdout).payload?.length).toBe(70_000);
-  const { stdout, stderr } = await show(300_000);
-  expect("payload" in JSON.parse(stdout)).toBe(false);
-  expect(stderr).toContain("only the beginning");
+  const cut = JSON.parse((await show(300_000)).stdout);
+  expect(["payload" in cut, cut.payload_truncated]).toEqual([false, true]);
 });
