@@ -1,6 +1,7 @@
 import type { EnginePorts } from "../ports/engine-ports.ts";
 import type { Meter } from "../ports/metrics.ts";
 import { ScanScheduler } from "../ports/scan-scheduler.ts";
+import { batchStepsMax } from "../ports/store.ts";
 import type { OpenWaiterRegistry } from "../ports/waiter-registry.ts";
 import type { QueueSettings } from "./queues/queue-settings.ts";
 import type { RevokingServer } from "./revocations/revoked-serials.ts";
@@ -18,6 +19,8 @@ export interface EngineOptions extends EnginePorts {
   readonly defaultTtlSeconds: number;
   readonly maxTtlSeconds: number;
   readonly acquireBlockSeconds: number;
+  /** Lowers the steps of a batch, so that a simulation reaches the code for large changes. */
+  readonly batchStepsMax?: number | undefined;
   /** Overrides of the default transaction settings. */
   readonly transactions?: TxnOptions | undefined;
   /** Overrides of the default queue settings. */
@@ -38,6 +41,7 @@ export function resolveOptions(options: EngineOptions) {
   const { defaultTtlSeconds, maxTtlSeconds, acquireBlockSeconds, ...others } = options;
   return {
     ...others,
+    batchStepsMax: options.batchStepsMax ?? batchStepsMax,
     scans: new ScanScheduler(options.clock),
     defaultTtlMs: defaultTtlSeconds * 1000,
     maxTtlMs: maxTtlSeconds * 1000,

@@ -1,6 +1,5 @@
 /** Deletes the records of empty keys that nobody has held for the retention of their namespace. */
 import { isQueueKey } from "../../api/names.ts";
-import { batchStepsMax } from "../../ports/store.ts";
 import { isDamage } from "../store-failure.ts";
 import { hasData } from "./key-lookup.ts";
 import { type KeyRecord, keyOfRecordName, namespaceOfRecord } from "./key-record.ts";
@@ -20,10 +19,8 @@ export interface CommitIndex {
 export interface RetentionDependencies {
   readonly keys: KeyRepository;
   readonly index: () => CommitIndex | undefined;
+  readonly batchStepsMax: number;
 }
-
-/** Leaves room for the floors. */
-const deletionsMax = batchStepsMax / 2;
 
 /** The least retention of a record from which a late holder learns that its changes were lost. */
 const lostChangesKeptMs = 86_400_000;
@@ -68,6 +65,8 @@ export class KeyRetention {
   async deleteCollected(): Promise<number> {
     const collected = this.#collected;
     this.#collected = new Map();
+    // Leaves room for the floors.
+    const deletionsMax = Math.ceil(this.#deps.batchStepsMax / 2);
     let count = 0;
     for (const [namespace, { names, hadState }] of collected) {
       if (hadState) await this.#updateIndex(namespace);

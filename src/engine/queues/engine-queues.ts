@@ -60,6 +60,7 @@ interface QueueDependencies
     "records" | "directory" | "ids" | "schedules" | "drained"
   > {
   readonly scans: ScanScheduler;
+  readonly batchStepsMax: number;
   readonly queueSettings: Partial<QueueSettings> | undefined;
   /** When the engine was opened, on the monotonic clock. */
   readonly startedAt: number;
@@ -69,7 +70,9 @@ const noCall: LockdCall = {};
 
 export class EngineQueues implements api.ServedQueues {
   readonly participants: MessageParticipants;
-  readonly #deps: ConsumerDependencies & EnqueueDependencies & Pick<QueueDependencies, "scans">;
+  readonly #deps: ConsumerDependencies &
+    EnqueueDependencies &
+    Pick<QueueDependencies, "scans" | "batchStepsMax">;
   readonly #drained = new AbortController();
   #schedules: EngineSchedules | undefined;
 

@@ -1,6 +1,6 @@
 /** Deletes the outcomes that a queue keeps, at an operator's request. It only ever frees space. */
 import type { OutcomePurgeResult, PurgeRequest } from "../../api/queues.ts";
-import { batchStepsMax, type NamedObject } from "../../ports/store.ts";
+import type { NamedObject } from "../../ports/store.ts";
 import type { Write } from "../records/decision.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import type { CancelDependencies } from "./cancel.ts";
@@ -9,13 +9,15 @@ import { isMessageId, nameOf, ownerOf } from "./message.ts";
 import { invalidCursor } from "./message-pages.ts";
 import { checkQueue } from "./requests.ts";
 
+type Dependencies = CancelDependencies & { readonly batchStepsMax: number };
+
 /**
  * Purges one page. The cursor also carries the time of the first call: the outcomes of jobs that
  * finish later stay, for those who wait for them.
  * @throws validation and store errors
  */
 export async function purgeOutcomes(
-  { store, clock, records, defaultNamespace }: CancelDependencies,
+  { store, clock, records, defaultNamespace, batchStepsMax }: Dependencies,
   request: PurgeRequest,
 ): Promise<OutcomePurgeResult> {
   const prefix = nameOf(outcomePrefix, checkQueue(request, defaultNamespace));

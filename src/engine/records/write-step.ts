@@ -63,10 +63,8 @@ export function isUntouched(
   );
 }
 
-export function isWithinBounds(steps: readonly BatchStep[]): boolean {
+export function isWithinBounds(steps: readonly BatchStep[], stepsMax = batchStepsMax): boolean {
   let bytes = 0;
   for (const step of steps) if (step.kind === "put") bytes += step.bytes.length;
-  return (
-    steps.length <= batchStepsMax && bytes <= (steps.length > 1 ? batchBytesMax : recordBytesMax)
-  );
+  return steps.length <= stepsMax && bytes <= (steps.length > 1 ? batchBytesMax : recordBytesMax);
 }

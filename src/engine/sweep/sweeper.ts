@@ -13,6 +13,10 @@ import type { Orphans } from "./orphans.ts";
 /** Names read per page; the expired records of a page are deleted in one batch. */
 const pageSize = batchStepsMax;
 
+type SweepPorts = Pick<EnginePorts, "store" | "clock" | "telemetry"> & {
+  readonly batchStepsMax: number;
+};
+
 /** As in metrics: "transparent" runs beside calls, and leaves re-encryption to "idle". */
 export type RunMode = "idle" | "transparent";
 
@@ -92,7 +96,7 @@ interface Running {
 export type PageMemory = Map<string, ReadonlySet<string>>;
 
 export class Sweeper {
-  readonly #ports: Pick<EnginePorts, "store" | "clock" | "telemetry">;
+  readonly #ports: SweepPorts;
   readonly #meter: Meter;
   readonly #orphans: Orphans;
   readonly #phases: readonly SweepPhase[];
@@ -100,12 +104,7 @@ export class Sweeper {
   #cursor: string | undefined;
   #reencryptsNext = false;
 
-  constructor(
-    ports: Pick<EnginePorts, "store" | "clock" | "telemetry">,
-    meter: Meter,
-    orphans: Orphans,
-    phases: readonly SweepPhase[],
-  ) {
+  constructor(ports: SweepPorts, meter: Meter, orphans: Orphans, phases: readonly SweepPhase[]) {
     this.#ports = ports;
     this.#meter = meter;
     this.#orphans = orphans;
@@ -166,7 +165,7 @@ export class Sweeper {
     const { run, opsMax, isOver } = running;
     for (let phase = this.#phases[this.#at]; phase !== undefined; phase = this.#phases[this.#at]) {
       if (run.looked >= opsMax || isOver()) return false;
-      const limit = Math.min(pageSize, opsMax - run.looked);
+      const limit = Math.min(this.#ports.batchStepsMax, opsMax - run.looked);
       const isSkipped = onlyExpired && !("isExpired" in phase);
       if (isSkipped || (await this.#page(phase, running, limit))) this.#at += 1;
     }
