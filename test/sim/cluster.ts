@@ -13,7 +13,9 @@ import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { epochMs } from "./sim-clock.ts";
 import type { SimWaiterRegistry } from "./sim-waiter-registry.ts";
+import { SplitCommits } from "./split-commits.ts";
 import { StoreTruth } from "./store-truth.ts";
+import type { Thresholds } from "./thresholds.ts";
 import type { Trace } from "./trace.ts";
 import type { Violation } from "./violation.ts";
 
@@ -39,6 +41,7 @@ export interface ClusterDependencies {
   readonly registry?: SimWaiterRegistry | undefined;
   readonly isEncrypted?: boolean;
   readonly queuePageSize?: number | undefined;
+  readonly thresholds?: Thresholds | undefined;
   readonly hasDatedIds?: boolean;
   /** False: nodes start no sweeps of their own while the faults last. */
   readonly sweeps?: boolean;
@@ -53,6 +56,7 @@ export class Cluster {
   readonly network: QueueNetwork;
   readonly nodes: readonly SimNode[];
   readonly violations: Violation[] = [];
+  readonly splitCommits: SplitCommits;
   readonly #deps: ClusterDependencies;
   #heal: () => void = () => {};
   #chaos: Chaos | undefined;
@@ -67,6 +71,8 @@ export class Cluster {
       this.#heal = resolve;
     });
     const violate = this.violate.bind(this);
+    this.splitCommits = new SplitCommits(this.truth, scheduler);
+    this.stored.onOversized = (names) => violate("P12 bounded", `one batch has ${names.join(" ")}`);
     const log =
       deps.log && new LogCluster(deps.log, { ...deps, truth: this.truth, healed, violate });
     const length = deps.nodes ?? (exclusive ? 1 : rng.pick([1, 2, 3]));
@@ -81,6 +87,7 @@ export class Cluster {
           isEncrypted,
           retentionSeconds,
           queuePageSize,
+          thresholds: deps.thresholds,
           hasDatedIds,
           registry,
           scheduler,
@@ -207,6 +214,7 @@ export class Cluster {
       trace: trace.lines,
       faults: faults.counts,
       operations: this.network.operations.length,
+      splitCommits: this.splitCommits.count,
       storeCalls: this.nodes.reduce((sum, node) => sum + node.storeCalls, 0),
     };
   }

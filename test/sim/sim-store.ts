@@ -28,6 +28,7 @@ import type { SimProcess } from "./process.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { StoreTruth } from "./store-truth.ts";
+import { realThresholds, type Thresholds } from "./thresholds.ts";
 import type { Trace } from "./trace.ts";
 
 export interface SimStoreDependencies {
@@ -42,6 +43,8 @@ export interface SimStoreDependencies {
   readonly inOrder?: boolean;
   /** While this returns true, every write fails for lack of space. */
   readonly isFull?: (() => boolean) | undefined;
+  /** The default is the real ones. */
+  readonly thresholds?: Thresholds | undefined;
   /** The name of its user, for the trace. */
   readonly user: string;
   /** Called between the steps of a write; the crash enumeration kills the process here. */
@@ -137,6 +140,8 @@ export class SimStore implements Store {
   }
 
   async apply(batch: WriteBatch): Promise<ApplyResult> {
+    const { batchStepsMax } = this.#deps.thresholds ?? realThresholds;
+    if (batch.length > batchStepsMax) this.#deps.truth.onOversized?.(batch.map(({ name }) => name));
     this.calls += 1;
     const addsData = batch.some((step) => step.kind === "put" && step.adds === "data");
     const fault = addsData && this.#deps.truth.hasOnlyReserve ? "store-full" : this.#drawFault();
@@ -209,11 +214,21 @@ export class SimStore implements Store {
   }
 
   async list(prefix: string, options: PageOptions): Promise<NamePage> {
-    const { objects, more } = await this.scan(prefix, options);
+    const { objects, more } = await this.#page(prefix, options);
     return { names: objects.map(({ name }) => name), more };
   }
 
-  async scan(prefix: string, { after, limit }: PageOptions): Promise<ObjectPage> {
+  async scan(prefix: string, options: PageOptions): Promise<ObjectPage> {
+    const { objects, more } = await this.#page(prefix, options);
+    let bytesLeft = (this.#deps.thresholds ?? realThresholds).scanBytesMax;
+    const fitting = objects.filter(({ bytes }, at) => {
+      bytesLeft -= bytes.length;
+      return at === 0 || bytesLeft >= 0;
+    });
+    return { objects: fitting, more: more || fitting.length < objects.length };
+  }
+
+  async #page(prefix: string, { after, limit }: PageOptions): Promise<ObjectPage> {
     this.calls += 1;
     await this.#travel();
     if (this.#deps.faults.strikes("store-read-unavailable")) throw this.#unavailable(prefix);

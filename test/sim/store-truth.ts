@@ -35,6 +35,8 @@ export class StoreTruth {
   hasOnlyReserve = false;
   /** True once a batch has been refused for lack of space. */
   wasFull = false;
+  /** Called for a batch with more steps than the seed allows. An engine might swallow an error. */
+  onOversized: ((names: readonly string[]) => void) | undefined;
   readonly #watchers: Watcher[] = [];
   /** Write batches in the volatile cache. */
   #pending: (readonly PendingWrite[])[] = [];

@@ -84,4 +84,6 @@ export function bytesOf(account: Account): Buffer {
 export interface BankDependencies extends CallerDependencies {
   readonly accounts: readonly string[];
   readonly history: BankHistory;
+  /** The share of transfers that also write receipts, which makes them too large for one batch. */
+  readonly receiptShare: number;
 }

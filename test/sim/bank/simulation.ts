@@ -12,6 +12,7 @@ import type { OnLog } from "../log/log-cluster.ts";
 import type { Mutant } from "../mutant.ts";
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
+import { thresholdsOf } from "../thresholds.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
 import {
@@ -36,6 +37,7 @@ export interface BankReport {
   readonly storeCalls: number;
   readonly attempts: number;
   readonly committed: number;
+  readonly splitCommits: number;
   readonly audits: number;
   /** Orders carried out twice because a commit came too late for its message. */
   readonly repeated: number;
@@ -67,6 +69,7 @@ export class BankSimulation {
   readonly #cluster: Cluster;
   readonly #accounts: readonly string[];
   readonly #clockFaults: boolean;
+  readonly #receiptShare: number;
   readonly #books: BankHistory = emptyHistory();
 
   constructor(seed: number, options: BankOptions) {
@@ -83,7 +86,9 @@ export class BankSimulation {
     const rates = drawFaults(rng.fork("rates"), { exclusive, clockFaults });
     const faults = new Faults(rng.fork("faults"), rates);
     const kind = { exclusive, clockFaults, mutant: options.mutant, log: options.log };
-    this.#cluster = new Cluster({ rng, scheduler, faults, trace, ...kind });
+    const thresholds = thresholdsOf(seed, [5]);
+    this.#receiptShare = thresholds.batchStepsMax === 5 ? 0.4 : 0;
+    this.#cluster = new Cluster({ rng, scheduler, faults, trace, thresholds, ...kind });
   }
 
   /** Runs the clients under faults, then stops the faults. */
@@ -159,6 +164,7 @@ export class BankSimulation {
       scheduler: this.#scheduler,
       rng: this.#rng.fork(`client ${number}`),
       history: this.#books,
+      receiptShare: this.#receiptShare,
       rounds,
       pauseMs: this.#rng.pick([5, 100, 400]),
     };

@@ -59,10 +59,19 @@ export class Teller {
     for (const key of work.attempt.keys) leases.push(await this.#acquire(key, txnId));
     await this.#think();
     for (const lease of leases) await this.#move(lease, work.attempt);
+    if (rng.chance(this.#deps.receiptShare)) await this.#writeReceipts(work.attempt);
     if (rng.chance(0.08)) return;
     const joint = { ...work, leases };
     if (rng.chance(0.25)) await this.#rollBack(joint);
     else await this.#commit(joint);
+  }
+
+  /** Their keys sort between the two accounts, which thus get into different batches. */
+  async #writeReceipts({ keys: [first], txnId }: BankAttempt): Promise<void> {
+    for (const copy of [1, 2, 3]) {
+      const lease = await this.#acquire(`${first}/${txnId}/${copy}`, txnId);
+      await this.#caller.call("receipt", (lockd) => lockd.update(lease, Buffer.from("{}")));
+    }
   }
 
   /** Pauses, sometimes for longer than a lease. */

@@ -9,6 +9,7 @@ import { SimNode } from "../node.ts";
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
 import { StoreTruth } from "../store-truth.ts";
+import { realThresholds } from "../thresholds.ts";
 import { Trace } from "../trace.ts";
 import { atomicityViolations, effectsOf, leftovers, snapshotOf } from "./checks.ts";
 import {
@@ -25,6 +26,8 @@ export interface CrashMode {
   readonly end: TxnEnd;
   /** Downtime after each death. */
   readonly downMs: number;
+  /** The default is the real limit. */
+  readonly batchStepsMax?: number;
 }
 
 /** A crash at the `at`-th point; unsynced writes are either lost or kept. */
@@ -68,7 +71,7 @@ export class CrashRun {
 
   constructor(mode: CrashMode, mutant?: Mutant) {
     this.#mode = mode;
-    const { exclusive } = mode;
+    const { exclusive, batchStepsMax = realThresholds.batchStepsMax } = mode;
     const rng = new Rng(1, "crash");
     this.#node = new SimNode({
       name: "n0",
@@ -83,6 +86,7 @@ export class CrashRun {
       onPoint: () => this.#onPoint(),
       clockFaults: false,
       mutant,
+      thresholds: { ...realThresholds, batchStepsMax },
       retentionSeconds: decisionRetentionSeconds,
     });
   }

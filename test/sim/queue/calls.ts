@@ -167,6 +167,26 @@ export function letterCall(queue: string, letterId: string): QueueCall {
   };
 }
 
+/** Calls `page` with each cursor that it returns, as the library does. Returns all responses. */
+export async function allPages<Page extends { readonly cursor?: string | undefined }>(
+  page: (cursor: string | undefined) => Promise<Page>,
+): Promise<readonly Page[]> {
+  const pages = [await page(undefined)];
+  for (let cursor = pages[0]?.cursor; cursor !== undefined; cursor = pages.at(-1)?.cursor) {
+    pages.push(await page(cursor));
+  }
+  return pages;
+}
+
+/** One page of a redrive of all letters. `walk` names that redrive in the checks. */
+export function redrivePageCall(
+  walk: string,
+  page: Pick<DeadLetterSelection, "queue" | "limit" | "cursor">,
+): QueueCall {
+  const run: QueueCall["run"] = (queues) => queues.redrive({ ...page, all: true });
+  return { verb: "redrive", about: { ...page, walk }, run };
+}
+
 /** Redrives or purges one letter, or all letters of the queue. */
 export function changeCall(
   verb: "redrive" | "purge",

@@ -13,6 +13,7 @@ import { add, type Enqueued, type Handed, type QueueHistory, textOf } from "./hi
 import { checkLeases } from "./lease-checks.ts";
 import type { QueueLedger } from "./ledger.ts";
 import type { QueueOperation } from "./queue-network.ts";
+import { checkRedrives } from "./redrive-checks.ts";
 import { StateChecks } from "./state-checks.ts";
 
 export interface FinalState {
@@ -62,6 +63,7 @@ export class QueueChecks {
     this.#oneOfAKey();
     this.#groups();
     checkDepartures(this.#evidence, this.#report);
+    checkRedrives(this.#evidence, this.#report);
     checkDeliveries(this.#evidence, this.#report);
     checkLeases(this.#evidence, this.#report);
     checkControls(this.#evidence, this.#report);

@@ -1,6 +1,6 @@
 /** Seeded producers and consumers of queues. */
-import { inlinePayloadBytesMax } from "../../../src/api/message-batch.ts";
 import type { Rng } from "../rng.ts";
+import { paddedSize } from "../thresholds.ts";
 import { batchCall, dequeueCall, enqueueCall } from "./calls.ts";
 import type { SeenDelivery } from "./delivery.ts";
 import { isUncertain } from "./queue-network.ts";
@@ -36,9 +36,10 @@ export function batchParts(deps: ClientDependencies, batch: string) {
   });
 }
 
-/** One payload in ten is too large for its message's record. */
-export function payloadBytes(rng: Rng, payload: string): Uint8Array {
-  return Buffer.from(rng.chance(0.1) ? `${payload}|`.padEnd(inlinePayloadBytesMax + 1) : payload);
+/** Some payloads are too large for their record: more in a group, whose order they could upset. */
+export function payloadBytes(rng: Rng, payload: string, group?: string): Uint8Array {
+  const size = paddedSize(rng, group === undefined ? 0.1 : 0.3);
+  return Buffer.from(size === 0 ? payload : `${payload}|`.padEnd(size));
 }
 
 export class Producer {
@@ -60,7 +61,7 @@ export class Producer {
     const { scenario, network, rng, nodes } = this.#deps;
     const queue = `q${rng.below(scenario.queues)}`;
     const options = { queue, ...messageOptions(this.#deps, payload), ...this.#limits() };
-    const call = enqueueCall(options, payload, payloadBytes(rng, payload));
+    const call = enqueueCall(options, payload, payloadBytes(rng, payload, options.group));
     let outcome = await network.call(rng.pick(nodes), call, callTimeoutMs);
     const retries = options.dedupeKey === undefined ? 0 : 3;
     for (let retry = 0; retry < retries && isUncertain(outcome); retry += 1) {

@@ -1,5 +1,6 @@
 /** A seeded operator who pauses and limits queues, and cancels and purges messages; its checks. */
 import type { ConfigureRequest } from "../../../src/api/queues.ts";
+import { allPages } from "./calls.ts";
 import type { Evidence, Report } from "./checks.ts";
 import { cancelledIds, textOf } from "./history.ts";
 import type { Written } from "./ledger.ts";
@@ -34,7 +35,10 @@ export class Controller {
       const what = this.#only ?? rng.weighted({ pause: 2, rate: 2, cancel: 5, purge: 1 });
       if (what === "cancel") await this.#cancelSome(queue);
       else if (what === "purge") {
-        const run: QueueCall["run"] = (queues) => queues.purgeMessages({ queue });
+        const run: QueueCall["run"] = async (queues) => {
+          const pages = await allPages((cursor) => queues.purgeMessages({ queue, cursor }));
+          return { purged: pages.reduce((sum, page) => sum + page.purged, 0) };
+        };
         await this.#call({ verb: "purgeMessages", about: { queue }, run });
       } else {
         const change = what === "pause" ? { paused: true } : { rate: `${perSecond}/s` };

@@ -16,7 +16,7 @@ import type { NamedObject } from "../../../src/ports/store.ts";
 import type { Cluster } from "../cluster.ts";
 import { leftoversIn } from "../leftovers.ts";
 import type { SimNode } from "../node.ts";
-import { changeCall, dequeueCall, enqueueCall, settleCall } from "./calls.ts";
+import { dequeueCall, enqueueCall, redrivePageCall, settleCall } from "./calls.ts";
 import type { FinalState } from "./checks.ts";
 import { configureCall } from "./controller.ts";
 import { type SeenDelivery, seen } from "./delivery.ts";
@@ -224,15 +224,17 @@ export class Convergence {
 
   async #redriveQueue(node: SimNode | undefined, queue: string): Promise<void> {
     if (node === undefined) return;
-    for (let more = true; more; ) {
-      const call = changeCall("redrive", queue, undefined);
+    const walk = `last ${this.#cluster.network.operations.length} ${queue}`;
+    let cursor: string | undefined;
+    do {
+      const call = redrivePageCall(walk, { queue, cursor });
       const outcome = await this.#cluster.network.call(node, call, 60_000);
       if (outcome.kind !== "ok") {
         this.#cluster.violate("P08 redrive", `of all of ${queue}: ${JSON.stringify(outcome)}`);
         return;
       }
-      more = (outcome.response as DeadLetterChange).more;
-    }
+      ({ cursor } = outcome.response as DeadLetterChange);
+    } while (cursor !== undefined);
   }
 
   async #drainAt(node: SimNode, queue: string): Promise<void> {

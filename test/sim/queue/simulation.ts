@@ -15,7 +15,8 @@ import { QueueHistory } from "./history.ts";
 import { watchKeyLeases } from "./key-leases.ts";
 import { KeyUser, keyCaseFaults } from "./key-users.ts";
 import { QueueLedger } from "./ledger.ts";
-import { Operator } from "./operator.ts";
+import { failingQueue, Operator } from "./operator.ts";
+import { mixedRedrives } from "./redrive-checks.ts";
 import { hasNoServerFaults, type QueueScenario } from "./scenario.ts";
 import { runSchedules } from "./schedules.ts";
 import { StreamWatch } from "./stream-watch.ts";
@@ -31,6 +32,8 @@ export interface QueueReport {
   readonly storeCalls: number;
   readonly faults: ReadonlyMap<FaultKind, number>;
   readonly delivered: number;
+  readonly splitCommits: number;
+  readonly mixedRedrives: number;
 }
 
 /** Virtual milliseconds for the clients' work, then for hung calls to end. */
@@ -98,12 +101,14 @@ export class QueueSimulation {
       mutant: options.mutant,
       log: options.log,
       queuePageSize: scenario.queuePageSize,
+      thresholds: scenario.thresholds,
       ...(clockFaults ? {} : { retentionSeconds }),
     });
     this.#cluster = cluster;
     this.#ledger = new QueueLedger(this.#cluster.truth, scheduler);
     watchKeyLeases(cluster, clockFaults);
     const queues = Array.from({ length: scenario.queues }, (_, queue) => `q${queue}`);
+    if (scenario.extras.operators > 0) queues.push(failingQueue);
     this.#aftermath = new Convergence(this.#cluster, queues);
     this.#actors = actors.map((make, number) =>
       make({ ...this.#dependencies(`x${number}`), number, cluster }),
@@ -204,6 +209,7 @@ export class QueueSimulation {
       seed: this.#scenario.seed,
       violations,
       ...cluster.summary(),
+      mixedRedrives: mixedRedrives(evidence),
       delivered: operations.filter(
         ({ verb, outcome }) => verb === "dequeue" && outcome?.kind === "ok",
       ).length,

@@ -15,7 +15,12 @@ export const swarmSimulation: CoreSimulation = {
         coverage.add(report);
         return report;
       },
-      counts: ({ operations, storeCalls }) => ({ operations, "store calls": storeCalls }),
+      counts: ({ operations, storeCalls, splitCommits, mixedRedrives }) => ({
+        operations,
+        "store calls": storeCalls,
+        "commits in several batches": splitCommits,
+        "redrives of a group with mixed sizes": mixedRedrives,
+      }),
     });
     const isGood = await simulation.campaign(selection);
     console.log(coverage.describe());

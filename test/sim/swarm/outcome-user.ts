@@ -11,7 +11,7 @@ import {
 } from "../../../src/engine/queues/kept-outcomes.ts";
 import { messagePrefix, ownerOf } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
-import { dequeueCall, settleCall } from "../queue/calls.ts";
+import { allPages, dequeueCall, settleCall } from "../queue/calls.ts";
 import type { Evidence, Report } from "../queue/checks.ts";
 import { configureCall } from "../queue/controller.ts";
 import type { SeenDelivery } from "../queue/delivery.ts";
@@ -89,7 +89,8 @@ export class OutcomeUser implements Actor {
   async #purge(): Promise<void> {
     const before = this.#stored();
     this.#purgedAtMs = this.#deps.scheduler.now;
-    const run: QueueCall["run"] = (queues) => queues.purgeOutcomes({ queue });
+    const run: QueueCall["run"] = (queues) =>
+      allPages((cursor) => queues.purgeOutcomes({ queue, cursor }));
     if ((await this.#call({ verb: "purgeOutcomes", about: { queue }, run })).kind !== "ok") return;
     this.#unpurged = this.#stored().filter((messageId) => before.includes(messageId));
   }

@@ -10,7 +10,7 @@ import {
   messagePrefix,
 } from "../../../src/engine/queues/message.ts";
 import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
-import { dequeueCall, settleCall } from "../queue/calls.ts";
+import { allPages, dequeueCall, settleCall } from "../queue/calls.ts";
 import type { SeenDelivery } from "../queue/delivery.ts";
 import type { QueueCall, QueueOutcome } from "../queue/queue-network.ts";
 import type { Actor, ActorDependencies } from "../queue/simulation.ts";
@@ -48,7 +48,10 @@ export class Retrier implements Actor {
     const retried = await this.#call({
       verb: "retry",
       about,
-      run: (queues) => queues.retry(about),
+      run: async (queues) => {
+        const pages = await allPages((cursor) => queues.retry({ ...about, cursor }));
+        return { retried: pages.reduce((sum, page) => sum + page.retried, 0) };
+      },
     });
     const after = this.#stored(messageId);
     if (nacked.kind !== "ok" || retried.kind !== "ok" || scenario.clockFaults) return;

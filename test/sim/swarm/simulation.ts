@@ -9,6 +9,7 @@ import {
   QueueSimulation,
 } from "../queue/simulation.ts";
 import { Rng } from "../rng.ts";
+import { thresholdsOf } from "../thresholds.ts";
 import { type Feature, type FeatureName, featureNames, features } from "./features.ts";
 import { quickConsumer } from "./quick-consumer.ts";
 import { Reader } from "./reader.ts";
@@ -39,6 +40,7 @@ function plainScenario(seed: number, rng: Rng): QueueScenario {
     exclusive: true,
     nodes: 1,
     isEncrypted: false,
+    thresholds: thresholdsOf(seed, [6, 6, 12]),
     sweeps: false,
     startMs: 0,
     producers: 2,

@@ -125,7 +125,8 @@ export class Transactor implements Actor {
     const { rng, scenario } = this.#deps;
     const queue = `q${rng.below(scenario.queues)}`;
     const request = { queue, txnId: attempt.txnId, ...messageOptions(this.#deps, payload) };
-    const outcome = await this.#call(enqueueCall(request, payload, payloadBytes(rng, payload)));
+    const bytes = payloadBytes(rng, payload, request.group);
+    const outcome = await this.#call(enqueueCall(request, payload, bytes));
     const { messageId, duplicate } = responseOf<Enqueued>(outcome);
     if (!duplicate) attempt.sent.push({ queue, messageId, dedupeKey: request.dedupeKey });
   }

@@ -137,7 +137,9 @@ export class Attempt {
     const sentMs = scheduler.now;
     const hasGranted = (): boolean => node === home && home.process.isAlive(this.#life);
     if (join.kind === "message" || join.kind === "batch") {
-      await this.#send(node, txnId, join.kind === "batch" ? [`${name}a`, `${name}b`] : [name]);
+      // Four messages and their join fit into a small batch, but most commits with them do not.
+      const payloads = join.kind === "batch" ? [..."abcd"].map((one) => name + one) : [name];
+      await this.#send(node, txnId, payloads);
       this.#extendDeadline(sentMs + defaultTtlSeconds * 1_000);
       if (hasGranted()) this.#extendDeadline(this.#heldUntilMs);
       return;

@@ -14,6 +14,7 @@ import type { Mutant } from "../mutant.ts";
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
 import type { StoreTruth } from "../store-truth.ts";
+import { thresholdsOf } from "../thresholds.ts";
 import { Trace } from "../trace.ts";
 import { withoutDoubles } from "../txn-move/simulation.ts";
 import { Attempt } from "./attempt.ts";
@@ -25,6 +26,9 @@ const rounds = 3;
 /** Virtual milliseconds for the clients' work, then for hung calls and leases to end. */
 const workMsMax = 30 * 60_000;
 const settleMs = 120_000;
+
+/** The name of a count in the summary. */
+export const splitCommits = "commits in several batches";
 
 export async function runJoinsSeed(
   seed: number,
@@ -50,7 +54,8 @@ async function simulate(seed: number, trace: Trace, mutant: Mutant | undefined) 
   const scheduler = new Scheduler(rng.fork("ties"));
   const faults = new Faults(rng.fork("faults"), rates);
   const setup = { ...kind, nodes: exclusive ? 1 : rng.pick([2, 3]), hasDatedIds: true };
-  const cluster = new Cluster({ rng, scheduler, faults, trace, mutant, ...setup });
+  const thresholds = thresholdsOf(seed, [6]);
+  const cluster = new Cluster({ rng, scheduler, faults, trace, mutant, thresholds, ...setup });
   const { nodes, network } = cluster;
   const attempts: Attempt[] = [];
   const all = Array.from({ length: clients }, (_, number) => {
@@ -85,6 +90,7 @@ async function simulate(seed: number, trace: Trace, mutant: Mutant | undefined) 
 /** Reports the violations to the cluster, and returns the counts of the summary. */
 function check(cluster: Cluster, attempts: readonly Attempt[], hasFaults: boolean) {
   const counts: Record<string, number> = { transactions: attempts.length };
+  if (cluster.splitCommits.count > 0) counts[splitCommits] = cluster.splitCommits.count;
   const effects = effectsIn(cluster.truth);
   for (const attempt of attempts) {
     const { violations, counted } = judge(attempt, effects, hasFaults);

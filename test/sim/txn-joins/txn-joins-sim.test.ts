@@ -4,7 +4,7 @@ import { mutantTests } from "../mutant-tests.ts";
 import { expectSameTraces } from "../same-traces.ts";
 import { situations } from "./checks.ts";
 import { joinsMutants } from "./mutants.ts";
-import { runJoinsSeed } from "./simulation.ts";
+import { runJoinsSeed, splitCommits } from "./simulation.ts";
 
 const first = 60_000;
 const budget = 1_000;
@@ -14,7 +14,7 @@ test("the same seed gives the same trace", async () => {
 });
 
 test("each source of an id meets each ending, and each exception applies", async () => {
-  const missing = new Set(situations);
+  const missing = new Set([...situations, splitCommits]);
   for (const seed of seedsFrom(first, budget)) {
     const { counts, violations } = await runJoinsSeed(seed);
     expect(violations, `seed ${seed}`).toEqual([]);

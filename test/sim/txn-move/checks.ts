@@ -33,11 +33,12 @@ export function checkMoves(
   }
   for (const move of moves) {
     const marks = [...move.sent.values()];
-    const isPair = move.taken === undefined && marks.length === 2;
+    const isBundle = move.taken === undefined && marks.length > 1;
     const there = marks.filter((mark) => countOf(mark) > 0).length;
     const shown = JSON.stringify({ ...move, sent: [...move.sent] });
-    if (isPair && there === 1) violate("M04 atomicity", `one of two: ${shown}`);
-    if (isPair && move.answered !== undefined && (there === 2) !== (move.answered === "commit")) {
+    const isWhole = there === marks.length;
+    if (isBundle && there > 0 && !isWhole) violate("M04 atomicity", `only ${there}: ${shown}`);
+    if (isBundle && move.answered !== undefined && isWhole !== (move.answered === "commit")) {
       violate("M05 answer", `${there} there: ${shown}`);
     }
     if (move.asked === "commit") continue;

@@ -3,6 +3,9 @@ import type { Delivery, EnqueueResult } from "../../../src/api/queues.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
 import { Caller, type CallerDependencies, GaveUp } from "../caller.ts";
+import { payloadBytes } from "../queue/clients.ts";
+import { payloadText } from "../queue/delivery.ts";
+import { wholeBody } from "../response.ts";
 
 /** One transaction as its client saw it. */
 export interface Move {
@@ -47,9 +50,10 @@ export class MoveClient {
     };
     moves.push(move);
     if (rng.chance(0.2)) {
-      // A pair enqueued in one transaction: both must appear or neither.
-      await this.#send(move, `${name}-${count}a`);
-      await this.#send(move, `${name}-${count}b`);
+      // All must appear or none. Five do not fit into a small batch, if one has a group or a key.
+      for (const letter of rng.pick(["ab", "abcde"])) {
+        await this.#send(move, `${name}-${count}${letter}`);
+      }
       await this.#decide(move, undefined);
       return;
     }
@@ -57,7 +61,7 @@ export class MoveClient {
     const delivery = await this.#take(move);
     if (delivery === undefined) return;
     move.txnId = delivery.txnId;
-    const mark = Buffer.from(delivery.payload as Uint8Array).toString();
+    const mark = payloadText(delivery.payload as Uint8Array);
     move.taken = mark;
     // Longer than some leases, so another consumer may get the message.
     if (rng.chance(0.3)) await scheduler.sleep(rng.between(0, 8_000));
@@ -73,9 +77,15 @@ export class MoveClient {
     const visibilityTimeoutSeconds = rng.pick([2, 5, 15, isPlain ? 25 : 40]);
     const txnId = isPlain ? undefined : chosen;
     const request = { queue: rng.pick(queues), owner: name, waitSeconds: 2, txnId };
-    const page = await this.#caller.call<readonly Delivery[]>("dequeue", (lockd, signal) =>
-      lockd.queues.dequeue({ ...request, visibilityTimeoutSeconds }, { signal }),
-    );
+    const page = await this.#caller.call<readonly Delivery[]>("dequeue", async (lockd, signal) => {
+      const taken = await lockd.queues.dequeue(
+        { ...request, visibilityTimeoutSeconds },
+        { signal },
+      );
+      return Promise.all(
+        taken.map(async (one) => ({ ...one, payload: await wholeBody(one.payload) })),
+      );
+    });
     return page[0];
   }
 
@@ -85,8 +95,9 @@ export class MoveClient {
     const group = rng.chance(0.3) ? rng.pick(["g", "h"]) : undefined;
     const dedupeKey = rng.chance(0.4) ? `${mark}/${txnId}` : undefined;
     const request = { queue: rng.pick(queues), txnId, group, dedupeKey };
+    const payload = payloadBytes(rng, mark, group);
     const answer = await this.#caller.call<EnqueueResult>(`send ${mark}`, (lockd) =>
-      lockd.queues.enqueue(request, Buffer.from(mark)),
+      lockd.queues.enqueue(request, payload),
     );
     move.sent.set(answer.messageId, mark);
   }

@@ -8,8 +8,10 @@ import { txnPrefix } from "../../../src/engine/transactions/txn-record.ts";
 import { Cluster } from "../cluster.ts";
 import { drawFaults, type FaultKind, Faults } from "../faults.ts";
 import type { Mutant } from "../mutant.ts";
+import { payloadText } from "../queue/delivery.ts";
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
+import { thresholdsOf } from "../thresholds.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
 import { checkMoves, type Found } from "./checks.ts";
@@ -22,6 +24,7 @@ export interface MoveReport {
   readonly trace: readonly string[];
   readonly moves: number;
   readonly committed: number;
+  readonly splitCommits: number;
 }
 
 /** Virtual milliseconds for the clients' work, then for hung calls and leases to end. */
@@ -51,7 +54,8 @@ export class MoveSimulation {
     const rates = drawFaults(rng.fork("rates"), { exclusive, clockFaults: false });
     const faults = new Faults(rng.fork("faults"), withoutDoubles(rates));
     const kind = { exclusive, clockFaults: false, mutant: options.mutant };
-    this.#cluster = new Cluster({ rng, scheduler, faults, trace, ...kind });
+    const thresholds = thresholdsOf(seed, [5]);
+    this.#cluster = new Cluster({ rng, scheduler, faults, trace, thresholds, ...kind });
   }
 
   /** Enqueues the initial messages before faults begin. */
@@ -108,18 +112,20 @@ export class MoveSimulation {
     const found: Found[] = cluster.truth.objects(messagePrefix).map(({ name, bytes }) => {
       const { message } = decodeMessage(name, bytes);
       const { location: place } = message.payload;
-      const mark = place.kind === "inline" ? Buffer.from(place.bytes).toString() : "?";
+      const body = place.kind === "inline" ? place.bytes : cluster.truth.streams.get(place.name);
+      const mark = body === undefined ? "?" : payloadText(body);
       const messageId = name.split("/").at(-1) ?? "";
       return { messageId, mark, isStaged: message.staged !== undefined };
     });
     cluster.checkOutcomes();
     const moves = this.#moves;
     const checked = checkMoves({ moves, found }, this.#seeded, this.#delivered());
-    const { traceHash, trace } = cluster.summary();
+    const { traceHash, trace, splitCommits } = cluster.summary();
     return {
       seed: this.#seed,
       traceHash,
       trace,
+      splitCommits,
       moves: moves.length,
       violations: [...cluster.violations, ...checked],
       committed: moves.filter(({ answered }) => answered === "commit").length,

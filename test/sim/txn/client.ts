@@ -3,6 +3,9 @@ import type { AcquireResult, LeaseAddress } from "../../../src/api/lockd.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
 import { Caller, type CallerDependencies, GaveUp } from "../caller.ts";
 import { maxTtlSeconds } from "../node.ts";
+import { wholeBody } from "../response.ts";
+import { paddedSize } from "../thresholds.ts";
+import { attachmentName, type Bodies, draftMark } from "./bodies.ts";
 
 /** One transaction as its client saw it. */
 export interface Attempt {
@@ -11,6 +14,10 @@ export interface Attempt {
   txnId: string;
   readonly isPlain?: boolean;
   readonly keys: readonly string[];
+  /** It also stores each new list as an attachment. */
+  readonly attaches?: boolean;
+  /** What it sets `queryHidden` to, if anything. */
+  readonly hides?: boolean | undefined;
   readonly beganAt: number;
   /** What each key showed before. */
   readonly read: Map<string, readonly string[]>;
@@ -24,6 +31,11 @@ export interface TxnClientDependencies extends CallerDependencies {
   readonly attempts: Attempt[];
   /** The share of transactions that take the id of a plain lease. */
   readonly plainShare: number;
+  /** The share of transactions that take all keys, which are more than fit into one batch. */
+  readonly largeShare: number;
+  readonly bodies: Bodies;
+  /** Has a reader without a lease look at these keys. */
+  readonly look: (keys: readonly string[]) => void;
 }
 
 export class TxnClient {
@@ -43,13 +55,16 @@ export class TxnClient {
     const { name, keys, rng, scheduler, attempts } = this.#parts;
     const txnId = this.#caller.nextTxnId();
     const count = rng.pick([1, 2, 2, 3]);
-    const chosen = keys.filter(() => rng.chance(0.7)).slice(0, count);
+    const some = keys.filter(() => rng.chance(0.7)).slice(0, count);
+    const chosen = rng.chance(this.#parts.largeShare) ? keys : some;
     if (chosen.length === 0) return;
     const attempt: Attempt = {
       mark: `${name}-${round}`,
       txnId,
       isPlain: rng.chance(this.#parts.plainShare),
       keys: chosen,
+      attaches: rng.chance(0.3),
+      hides: rng.chance(0.3) ? rng.chance(0.5) : undefined,
       beganAt: scheduler.now,
       read: new Map(),
       asked: undefined,
@@ -60,12 +75,13 @@ export class TxnClient {
     const leases = await this.#stage(attempt);
     const [first] = leases;
     if (first === undefined || rng.chance(0.08)) return;
+    if (rng.chance(0.3)) this.#parts.look(chosen);
     await this.#decide(attempt, first, rng.chance(0.75) ? "commit" : "rollback");
   }
 
   async #stage(attempt: Attempt): Promise<readonly LeaseAddress[]> {
     const { rng, name } = this.#parts;
-    const { mark, isPlain } = attempt;
+    const { isPlain } = attempt;
     const leases: LeaseAddress[] = [];
     for (const key of attempt.keys) {
       const isFirst = leases.length === 0;
@@ -81,12 +97,7 @@ export class TxnClient {
     }
     for (const lease of leases) {
       const key = lease.key ?? "";
-      const list = await this.#caller.call(`get ${key}`, async (lockd) =>
-        listOf(await lockd.get(lease)),
-      );
-      attempt.read.set(key, list);
-      const body = Buffer.from(JSON.stringify([...list, mark]));
-      await this.#caller.call(`update ${key}`, (lockd) => lockd.update(lease, body));
+      await this.#append(attempt, lease);
       if (rng.chance(0.1)) {
         await this.#caller.call(`keep ${key}`, (lockd) =>
           lockd.keepAlive({ ...lease, ttlSeconds: this.#ttl(attempt, key) }),
@@ -94,6 +105,32 @@ export class TxnClient {
       }
     }
     return leases;
+  }
+
+  async #append({ mark, read, attaches, hides }: Attempt, lease: LeaseAddress): Promise<void> {
+    const { rng, bodies } = this.#parts;
+    const key = lease.key ?? "";
+    const list = await this.#caller.call(`get ${key}`, async (lockd) =>
+      bodies.listIn(await wholeBody((await lockd.get(lease)).body)),
+    );
+    read.set(key, list);
+    if (rng.chance(0.25)) await this.#saveDraft(lease, list);
+    const body = bodies.make([...list, mark], paddedSize(rng, 0.15));
+    const request = { ...lease, queryHidden: hides };
+    await this.#caller.call(`update ${key}`, (lockd) => lockd.update(request, body));
+    if (!attaches) return;
+    await this.#caller.call(`attach ${key}`, ({ attachments }) =>
+      attachments.attach({ ...lease, name: attachmentName }, body),
+    );
+  }
+
+  async #saveDraft(lease: LeaseAddress, list: readonly string[]): Promise<void> {
+    const { rng, bodies, look } = this.#parts;
+    const body = bodies.make([...list, draftMark], paddedSize(rng, 0.15));
+    // Without the condition, a duplicate of this request could replace the final state.
+    const request = { ...lease, ifVersion: list.length };
+    await this.#caller.call(`draft ${lease.key}`, (lockd) => lockd.update(request, body));
+    look([lease.key ?? ""]);
   }
 
   /**
@@ -131,10 +168,4 @@ export class TxnClient {
       }
     }
   }
-}
-
-/** The list a state holds; empty when there is none. */
-export function listOf({ exists, body }: { exists: boolean; body: unknown }): readonly string[] {
-  if (!exists || !(body instanceof Uint8Array)) return [];
-  return JSON.parse(Buffer.from(body).toString()) as string[];
 }

@@ -6,6 +6,7 @@ interface Report {
   readonly traceHash: string;
   readonly violations: readonly Violation[];
   readonly committed: number;
+  readonly splitCommits: number;
 }
 
 export interface Workload<Ran extends Report> extends MutantSearch {
@@ -28,6 +29,14 @@ export function workloadTests<Ran extends Report>(workload: Workload<Ran>): void
       committed += one.committed;
     }
     expect(committed).toBeGreaterThan(0);
+  });
+
+  test("some commits are applied in several batches", async () => {
+    let seed = workload.first;
+    while ((await run(seed)).splitCommits === 0) {
+      seed += 1;
+      expect(seed, "the end of the search").toBeLessThan(workload.first + 100);
+    }
   });
 
   mutantTests(workload);
