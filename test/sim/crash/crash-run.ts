@@ -8,6 +8,7 @@ import type { Mutant } from "../mutant.ts";
 import { SimNode } from "../node.ts";
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
+import { SplitCommits } from "../split-commits.ts";
 import { StoreTruth } from "../store-truth.ts";
 import { realThresholds } from "../thresholds.ts";
 import { Trace } from "../trace.ts";
@@ -26,7 +27,7 @@ export interface CrashMode {
   readonly end: TxnEnd;
   /** Downtime after each death. */
   readonly downMs: number;
-  /** The default is the real limit. */
+  /** Lowers the real limit, and gives the transaction more participants than fit into a batch. */
   readonly batchStepsMax?: number;
 }
 
@@ -44,6 +45,8 @@ export interface CrashReport {
   readonly left: string;
   /** True when the transaction was committed in the end. */
   readonly committed: boolean;
+  /** True if that commit was applied in several batches. */
+  readonly isSplit: boolean;
 }
 
 const decisionRetentionSeconds = 3_600;
@@ -60,6 +63,7 @@ export class CrashRun {
   readonly #mode: CrashMode;
   readonly #scheduler = new Scheduler(new Rng(1, "crash ties"));
   readonly #truth = new StoreTruth();
+  readonly #splitCommits = new SplitCommits(this.#truth, this.#scheduler);
   readonly #node: SimNode;
   readonly #violations: string[] = [];
   readonly #progress: TxnProgress = { endRequested: false, endConfirmed: false };
@@ -95,13 +99,16 @@ export class CrashRun {
     await this.#live(() => prepareData(this.#node.engine));
     const before = snapshotOf(this.#truth);
     this.#arm(deaths[0]);
-    await this.#live(() => runTransaction(this.#node.engine, this.#mode.end, this.#progress));
+    const { end, batchStepsMax } = this.#mode;
+    const isLarge = batchStepsMax !== undefined;
+    await this.#live(() => runTransaction(this.#node.engine, { end, isLarge }, this.#progress));
     await this.#quiet();
     for (let life = 1; life <= deaths.length; life += 1) {
       if (!this.#died) return this.#report(`death ${life} never came`);
       await this.#restart();
       this.#arm(deaths[life]);
-      await this.#recover();
+      if (isLarge) await this.#live(() => this.#readBothKeys());
+      if (!this.#died) await this.#recover();
     }
     const points = this.#points;
     this.#counting = false;
@@ -112,7 +119,14 @@ export class CrashRun {
   #report(problem?: string): CrashReport {
     const { committed } = effectsOf(this.#truth);
     if (problem !== undefined) this.#violations.push(problem);
-    return { violations: this.#violations, points: this.#points, left: this.#left, committed };
+    const isSplit = this.#splitCommits.count > 0;
+    return {
+      violations: this.#violations,
+      points: this.#points,
+      left: this.#left,
+      committed,
+      isSplit,
+    };
   }
 
   #onPoint(): void {
@@ -152,6 +166,14 @@ export class CrashRun {
   async #restart(): Promise<void> {
     await this.#scheduler.run(this.#scheduler.now + this.#mode.downMs);
     this.#node.restart();
+  }
+
+  /** A reader that comes before the recovery must not see half of the commit. */
+  async #readBothKeys(): Promise<void> {
+    const { engine } = this.#node;
+    const a = await engine.describe({ key: "a" });
+    const b = await engine.describe({ key: "b" });
+    if (a.version > b.version) this.#violations.push("a reader sees a changed, and then b not");
   }
 
   /** The recovery and sweeping that an idle server does by itself. */

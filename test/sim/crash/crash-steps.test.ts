@@ -17,6 +17,12 @@ const stores = [
 /** All leases of the transaction have expired by then. */
 const lateMs = 60_000;
 
+/**
+ * The smallest batch that always takes the dequeue, which cannot be split: the message, the record
+ * and the marker of its transaction, and two conditions on the settings of the queue.
+ */
+const batchStepsMax = 5;
+
 const timeoutMs = 120_000;
 
 describe.each(stores)("%s", (_name, store) => {
@@ -40,6 +46,34 @@ describe.each(stores)("%s", (_name, store) => {
       expect(sum.failures).toEqual([]);
       expect(sum.committed).toBeGreaterThan(20);
       expect(sum.secondDeaths).toBeGreaterThan(10);
+    },
+    timeoutMs,
+  );
+
+  test.each([
+    ["ack", 0],
+    ["release", 0],
+    ["ack", lateMs],
+  ] as const)(
+    "a commit by %s in several batches stays atomic, also for readers, after %i ms of downtime",
+    async (end, downMs) => {
+      const mode = { ...store, end, downMs, batchStepsMax };
+      const sum = await enumerateDeaths(mode, { inRecoveryToo: true });
+      expect(sum.failures).toEqual([]);
+      expect(sum.split).toBeGreaterThan(10);
+      expect(sum.secondDeaths).toBeGreaterThan(10);
+    },
+    timeoutMs,
+  );
+
+  test(
+    "a rollback in several batches never commits",
+    async () => {
+      const mode = { ...store, end: "rollback", downMs: 0, batchStepsMax } as const;
+      const sum = await enumerateDeaths(mode, { inRecoveryToo: true });
+      expect(sum.failures).toEqual([]);
+      expect(sum.secondDeaths).toBeGreaterThan(10);
+      expect(sum.committed).toBe(0);
     },
     timeoutMs,
   );

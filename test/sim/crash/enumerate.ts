@@ -12,6 +12,8 @@ export interface Enumeration {
   /** Runs that ended with the transaction committed, and those that did not. */
   committed: number;
   undone: number;
+  /** Runs whose commit was applied in several batches. */
+  split: number;
   /** Crashes during recovery. */
   secondDeaths: number;
   readonly failures: FailedRun[];
@@ -24,13 +26,21 @@ export async function enumerateDeaths(
   mode: CrashMode,
   options: { readonly mutant?: Mutant; readonly inRecoveryToo: boolean },
 ): Promise<Enumeration> {
-  const sum: Enumeration = { runs: 0, committed: 0, undone: 0, secondDeaths: 0, failures: [] };
+  const sum: Enumeration = {
+    runs: 0,
+    committed: 0,
+    undone: 0,
+    split: 0,
+    secondDeaths: 0,
+    failures: [],
+  };
   const run = async (deaths: readonly Death[]) => {
     const uninstall = options.mutant?.install?.();
     const report = await new CrashRun(mode, options.mutant).run(deaths).finally(uninstall);
     sum.runs += 1;
     if (report.committed) sum.committed += 1;
     else sum.undone += 1;
+    if (report.isSplit) sum.split += 1;
     if (report.points > pointsMax) throw new Error(`${report.points} points are too many`);
     const { violations } = report;
     if (violations.length > 0) sum.failures.push({ deaths, violations });

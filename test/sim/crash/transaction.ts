@@ -8,6 +8,8 @@ import type { Engine } from "../../../src/engine/engine.ts";
 
 export const testTxnId = "000000000000000000v0";
 export const testKeys = ["a", "b"] as const;
+/** With them, a small batch is too small. They sort between the two, which thus are applied apart. */
+const fillerKeys = ["a1", "a2", "a3"];
 export const testQueue = "orders";
 
 /** Too long to be inlined in a record, so it becomes a separate object. */
@@ -46,7 +48,7 @@ export async function prepareData(engine: Engine): Promise<void> {
 /** Runs the transaction until its last call returns. */
 export async function runTransaction(
   engine: Engine,
-  end: TxnEnd,
+  { end, isLarge }: { readonly end: TxnEnd; readonly isLarge: boolean },
   progress: TxnProgress,
 ): Promise<void> {
   const txnId = testTxnId;
@@ -70,6 +72,10 @@ export async function runTransaction(
   await engine.attachments.delete({ ...a, name: "old" });
   await engine.update(b, long("b after"));
   await engine.updateMetadata({ ...b, queryHidden: true });
+  for (const key of isLarge ? fillerKeys : []) {
+    const granted = await engine.acquire({ key, owner: "teller", txnId, ttlSeconds: leaseSeconds });
+    await engine.update({ ...granted, key }, Buffer.from("{}"));
+  }
   progress.endRequested = true;
   await endTransaction(engine, end, { delivery, lease: a });
   progress.endConfirmed = true;
