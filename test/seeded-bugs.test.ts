@@ -10,11 +10,19 @@ import { fairnessMutants } from "./sim/log/fairness/mutants.ts";
 import { logMutants, logSources } from "./sim/log/mutants.ts";
 import { stepsMutants } from "./sim/log/steps/mutants.ts";
 import { outboxMutants, outboxSources } from "./sim/outbox/mutants.ts";
+import { engineSources } from "./sim/patched-engine.ts";
 import { sourceOf } from "./sim/patched-source.ts";
+import { queueMutants } from "./sim/queue/mutants.ts";
+import { txnMutants } from "./sim/txn/mutants.ts";
 
 const named = Object.entries(databaseMutants).map(([name, mutant]) => ({ name, ...mutant }));
+const ofEngine = [...txnMutants, ...queueMutants].map(({ name, enginePatches = [] }) => ({
+  name,
+  patches: enginePatches,
+}));
 
 test.each([
+  ["the engine", engineSources, ofEngine],
   ["islands", islandSources, islandMutants],
   ["the shared log", logSources, logMutants],
   ["a fair log", logSources, fairnessMutants],

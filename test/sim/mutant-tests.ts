@@ -6,6 +6,7 @@
 import { expect, test } from "vitest";
 import { seedsFrom } from "./campaign.ts";
 import type { Mutant } from "./mutant.ts";
+import { withPatchedEngine } from "./patched-engine.ts";
 import type { Violation } from "./violation.ts";
 
 export interface MutantSearch {
@@ -24,7 +25,8 @@ export interface MutantSearch {
 export function mutantTests({ mutants, run, first, budget, hints = {} }: MutantSearch): void {
   test.each(mutants.map((mutant) => [mutant.name, mutant] as const))(
     "found within the budget: %s",
-    async (_name, mutant) => {
+    async (_name, listed) => {
+      const mutant = await withPatchedEngine(listed);
       let found: number | undefined;
       for (const step of seedsFrom((hints[mutant.name] ?? first) - first, budget)) {
         const seed = first + (step % budget);

@@ -1,5 +1,5 @@
 /** The queue workload is deterministic, passes, and finds the bugs it was made to find. */
-import { test } from "vitest";
+import { expect, test } from "vitest";
 import { mutantTests } from "../mutant-tests.ts";
 import { recordMutants } from "../record-mutants.ts";
 import { expectSameTraces } from "../same-traces.ts";
@@ -16,6 +16,14 @@ test("the same seed gives the same trace", async () => {
     run: (seed: number) => runQueueScenario(queueScenarioOf(seed)),
     isBusy: ({ delivered }) => delivered > 5,
   });
+});
+
+test("some redrives take large and small payloads of one group", async () => {
+  let seed = first;
+  while ((await runQueueScenario(queueScenarioOf(seed))).mixedRedrives === 0) {
+    seed += 1;
+    expect(seed, "the end of the search").toBeLessThan(first + 50);
+  }
 });
 
 const mutants = [...queueMutants, ...scheduleMutants, ...recordMutants];

@@ -84,8 +84,7 @@ function passedBy({ ledger, history }: Evidence, { letter, calls }: Redrive): De
     if (other.queue !== queue || other.letter.group !== message.group) return false;
     // A redrive skips a letter whose unique key is taken.
     if (other.atMs >= beganMs || other.letter.unique !== undefined) return false;
-    // Of two messages that were sent concurrently, the one with the later id may have come first.
-    if (other.messageId >= messageId || placeOf(other.messageId) > placeOf(messageId)) return false;
+    if (placeOf(other.messageId) >= placeOf(messageId)) return false;
     return !ledger.removals.some(
       (one) => one.kind === "letter" && one.messageId === other.messageId && one.atMs <= atMs,
     );

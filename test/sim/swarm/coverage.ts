@@ -10,18 +10,28 @@ function raise(counts: Map<string, number>, names: readonly string[]): void {
   for (const name of names) counts.set(name, (counts.get(name) ?? 0) + 1);
 }
 
+/** Counts of a report that only seeds with small batches or large payloads raise. */
+const beyondThresholds = ["splitCommits", "mixedRedrives"] as const;
+
 export class Coverage {
   readonly #on = new Map<string, number>();
   readonly #exercised = new Map<string, number>();
 
-  add({ on, exercised }: Pick<SwarmReport, "on" | "exercised">): void {
+  add(report: SwarmReport): void {
+    const { on, exercised } = report;
+    raise(
+      this.#exercised,
+      beyondThresholds.filter((name) => report[name] > 0),
+    );
     raise(this.#on, on);
     raise(this.#exercised, [...exercised, ...pairsOf(exercised)]);
   }
 
-  /** The features and pairs that no seed has exercised. */
+  /** The features, pairs and paths beyond a threshold that no seed has exercised. */
   missing(): readonly string[] {
-    return [...featureNames, ...pairsOf(featureNames)].filter((name) => !this.#exercised.has(name));
+    return [...featureNames, ...pairsOf(featureNames), ...beyondThresholds].filter(
+      (name) => !this.#exercised.has(name),
+    );
   }
 
   describe(): string {
