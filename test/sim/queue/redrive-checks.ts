@@ -79,12 +79,26 @@ function passedBy({ ledger, history }: Evidence, { letter, calls }: Redrive): De
   if (message.group === undefined || calls.some(({ about }) => !about.walk)) return undefined;
   const walks = new Set(calls.map(({ about }) => about.walk));
   const beganMs = history.changes.find(({ about }) => walks.has(about.walk))?.invokedMs ?? 0;
-  const placeOf = (id: string): number => ledger.arrivals.findIndex((one) => one.messageId === id);
-  return ledger.deaths.find((other) => {
-    if (other.queue !== queue || other.letter.group !== message.group) return false;
+  const deathBeforeWalk = ({ messageId: id }: Written): Death | undefined => {
+    const isIt = (one: Death | Removal): boolean => one.messageId === id;
+    const leftMs = ledger.removals.find((one) => one.kind === "letter" && isIt(one))?.atMs;
+    if ((leftMs ?? Number.POSITIVE_INFINITY) < beganMs) return undefined;
+    return ledger.deaths.find((one) => isIt(one) && one.atMs < beganMs);
+  };
+  const group = ledger.arrivals.filter(
+    (one) => one.queue === queue && one.message.group === message.group,
+  );
+  const ahead = group.slice(
+    0,
+    group.findIndex((one) => one.messageId === messageId),
+  );
+  const deaths = ahead.map(deathBeforeWalk);
+  return deaths.find((other, at) => {
     // A redrive skips a letter whose unique key is taken.
-    if (other.atMs >= beganMs || other.letter.unique !== undefined) return false;
-    if (placeOf(other.messageId) >= placeOf(messageId)) return false;
+    if (other === undefined || other.letter.unique !== undefined) return false;
+    // Ids do not always follow the order of the group. That order is known only from each letter's
+    // link to the message before it, and is lost where a message between two letters has gone.
+    if (other.messageId > messageId && deaths.slice(at).includes(undefined)) return false;
     return !ledger.removals.some(
       (one) => one.kind === "letter" && one.messageId === other.messageId && one.atMs <= atMs,
     );
