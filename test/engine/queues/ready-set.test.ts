@@ -138,6 +138,8 @@ describe("ready set", () => {
     const [first = "", , third = ""] = ids;
     expect(set.take()).toBe(first);
     expect(set.waitBehind(first, third)).toBe(true);
+    // A scan finds the parked member again.
+    set.set(first, { ...plain, group: "g" }, 2);
     expect(set.take()).toBe(third);
     set.remove(third);
     expect(set.take()).toBe(first);
