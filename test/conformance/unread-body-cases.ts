@@ -7,6 +7,15 @@ import { addressOf, expect, freshKey, json, type LockdFixture, test } from "./lo
 /** Too large for a record, and for what a connection buffers. */
 const large = { text: "x".repeat(600_000) };
 
+/** What a finalizer has let go of is found only by the next collection. */
+async function collectTwice(): Promise<void> {
+  for (const _ of [1, 2]) {
+    await nextTurn();
+    collectGarbage();
+  }
+  await nextTurn();
+}
+
 export function unreadStateCases(fixture: LockdFixture): void {
   const newClient = () => clientOver(() => fixture.lockd, {});
 
@@ -42,9 +51,7 @@ export function unreadStateCases(fixture: LockdFixture): void {
     const key = freshKey();
     await fixture.commit(key, large);
     const stream = (await newClient().get(key)).stream();
-    await nextTurn();
-    collectGarbage();
-    await nextTurn();
+    await collectTwice();
     expect(await new Response(stream).json()).toEqual(large);
   });
 }
@@ -64,12 +71,16 @@ export function unreadPayloadCases(fixture: LockdFixture): void {
 }
 
 export function unreadRowCases(fixture: LockdFixture): void {
-  test("unread bodies: a program drops the documents of a query", async () => {
+  test("unread bodies: a program drops the documents of a query, or keeps only a row", async () => {
     const namespace = freshKey("unread").replace("/", "-");
     const client = clientOver(() => fixture.lockd, { namespace });
     await client.modify("k", () => large);
     const query = () => client.query({ return: "documents", refresh: "wait_for" });
     expect((await query()).namespace).toBe(namespace);
-    expect((await (await query())[Symbol.asyncIterator]().next()).value?.key).toBe("k");
+    const firstRow = async () => (await (await query())[Symbol.asyncIterator]().next()).value;
+    expect((await firstRow()).key).toBe("k");
+    const stream = (await firstRow()).doc.stream();
+    await collectTwice();
+    expect(await new Response(stream).json()).toEqual(large);
   });
 }

@@ -1,5 +1,6 @@
 /** The client's methods for queries, the index and the configuration of namespaces. */
 
+import type { BodyOut } from "../../../api/bodies.ts";
 import { pagesOf } from "../../../api/call.ts";
 import { failure, LockdConfigError } from "../../../api/errors.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
@@ -203,11 +204,7 @@ class DocumentRowStream implements DocumentRows {
   async *[Symbol.asyncIterator](): AsyncGenerator<QueryRow> {
     try {
       for await (const { namespace, key, version, doc } of this.#documents) {
-        const body = new ReadOnceBody(
-          doc,
-          doc instanceof Uint8Array ? doc.length : -1,
-          this.#reader,
-        );
+        const body = this.#bodyOf(doc);
         yield { namespace, key, ...(version === 0 ? {} : { version }), doc: body };
         // A caller that kept the document now gets an error instead of the next row's bytes.
         await body.close();
@@ -215,6 +212,17 @@ class DocumentRowStream implements DocumentRows {
     } finally {
       await this.close();
     }
+  }
+
+  /** A program may keep only a row. Its stream refers to these rows, so that they stay open. */
+  #bodyOf(doc: BodyOut): ReadOnceBody {
+    if (doc instanceof Uint8Array) return new ReadOnceBody(doc, doc.length, this.#reader);
+    const stream = {
+      [Symbol.asyncIterator]: () => doc[Symbol.asyncIterator](),
+      close: () => doc.close(),
+      rows: this,
+    };
+    return new ReadOnceBody(stream, -1, this.#reader);
   }
 
   async keys(): Promise<string[]> {
