@@ -78,6 +78,7 @@ export class EngineBackups implements Backups {
         ...(chosen.length === 0 ? {} : { namespaces: chosen }),
         island: backendHash,
         otherIslands: await this.#deps.hasOtherIslands(),
+        keepsWindows: true,
         tokenFloor: mark?.tokenFloor ?? 0,
         ...("value" in revoked && revoked.value.length > 0 && { revoked: revoked.value }),
         ...("value" in clients && clients.value.length > 0 && { clients: clients.value }),

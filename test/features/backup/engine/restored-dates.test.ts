@@ -1,6 +1,8 @@
 /** Which times keep their date through a restore, and which their remaining time. */
 import { expect, test } from "vitest";
 import type { Engine } from "../../../../src/engine/engine.ts";
+import { type DedupeRecord, dedupeCodec } from "../../../../src/engine/queues/groups-and-dedupe.ts";
+import { kindOf } from "../../../../src/features/backup/engine/stored-kinds.ts";
 import { StoreFailure } from "../../../../src/ports/store.ts";
 import { testEngine } from "../../../support/test-engine.ts";
 import { VirtualMachine } from "../../../support/virtual-machine.ts";
@@ -86,4 +88,27 @@ test("a date and a long window lose the lead of a clock that was ahead", async (
   expect([await takes(again.engine), await isDuplicate(again.engine, 1)]).toEqual([false, true]);
   await again.clock.advance(2_000);
   expect([await takes(again.engine), await isDuplicate(again.engine, 1)]).toEqual([true, false]);
+});
+
+test.each([
+  { keepsWindows: true, leftMs: hourMs, movedMs: 0 },
+  { leftMs: hourMs, movedMs: 5 * hourMs },
+  { leftMs: hourMs + 1, movedMs: 0 },
+])("a window that an older backup may have made longer goes by the time left: %j", (given) => {
+  const { leftMs, movedMs, ...header } = given;
+  const createdAtMs = 100 * hourMs;
+  const key = { enteredMs: 76 * hourMs, untilMs: createdAtMs + leftMs, notVisibleUntilMs: 1 };
+  const record = { name: "d/default/q/k", bytes: dedupeCodec.encode(key as DedupeRecord, "w") };
+  const times = { nowMs: createdAtMs + 5 * hourMs, ageMs: 5 * hourMs };
+  const options = { ...header, ...times, island: "", tokenJump: 0, committing: new Set<string>() };
+  const { name = "", bytes = payload } = kindOf(record.name)?.restored(record, options, "w") ?? {};
+  expect(dedupeCodec.decode(name, bytes).value.untilMs).toBe(key.untilMs + movedMs);
+});
+
+test("a long window in its last hour keeps its date", async () => {
+  const { engine, clock } = testEngine();
+  await isDuplicate(engine, 7_200);
+  await clock.advance(1.5 * hourMs);
+  const { engine: again } = await restored(await backupOf(engine), 5 * hourMs);
+  expect(await isDuplicate(again, 7_200)).toBe(false);
 });
