@@ -44,13 +44,20 @@ test("a text at the limit is printed, and a longer one gets a note", async () =>
 });
 
 test.each([
-  ["latin-1", Buffer.from("un café noir", "latin1"), 1],
+  ["latin-1", Buffer.from("Grüße", "latin1"), 1],
   ["utf-16", Buffer.from("\ufefftext", "utf16le"), 1],
   ["gzip", gzipSync("text"), 0],
 ])("two payloads in %s get a note only if they are text", async (queue, payload, notes) => {
   for (const _ of [1, 2]) await enqueue(queue, payload);
   const { stderr } = await sandbox.run(["subscribe", queue, "--ack", "--max", "2"]);
   expect(stderr.match(/^note: a text is not UTF-8.*payload_base64/gm) ?? []).toHaveLength(notes);
+});
+
+test("a message whose file cannot be written returns at once, without a count", async () => {
+  await enqueue("lost", "text");
+  const failed = await sandbox.run(["subscribe", "lost", "--ack", "--payload-dir", "missing"]);
+  expect(failed.stderr).toContain("file_unwritable");
+  expect(JSON.parse((await subscribe("lost")).line).attempts).toBe(1);
 });
 
 test("queue show prints a long text as payload, unless it has only the beginning", async () => {

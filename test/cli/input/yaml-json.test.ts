@@ -182,3 +182,7 @@ test.each([
     expect(await json(printed)).toBe(given);
   }
 });
+
+test("a !!binary value that is not base64 is refused", async () => {
+  await expect(json("b: !!binary '*no base64'")).rejects.toThrow("is not base64");
+});
