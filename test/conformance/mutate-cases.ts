@@ -69,7 +69,7 @@ export function mutateCases(fixture: LockdFixture): void {
     ['{"big":9007199254740993,"n":1.10}', ["/big=+1"], '{"big":9007199254740994,"n":1.10}'],
     ['{"c":0.1}', ["/c=+0.2"], '{"c":0.3}'],
     ['{"t":[{"x":1},{"y":2}]}', ["/t[]/x=9"], '{"t":[{"x":9},{"y":2}]}'],
-    ['{"t":[1]}', ["/t/k=5"], '{"t":{"k":5}}'],
+    ['{"t":[]}', ["/t/k=5"], '{"t":{"k":5}}'],
     ["{}", ["time:/t=2025-01-02T03:04:05+02:00"], '{"t":"2025-01-02T01:04:05Z"}'],
   ])("%s %j", async (document, mutations, changed) => {
     expect(await after(fixture, document, mutations)).toBe(changed);
@@ -214,11 +214,11 @@ export function mutateRaceCases(fixture: LockdFixture): void {
     expect(await fixture.leasedText(lease)).toBe(
       `{"n":2,"note":"${note}","list":[1.0,2e5],"new":"x"}`,
     );
-    for (const destructive of ["/list/2/x=1", "/list/-=1", "/n=+-5"]) {
+    for (const destructive of ["/list/2/x=1", "/list/-=1", "/list/k/x=1", "/n=+-5"]) {
       const sent = fixture.lockd.mutate({ ...lease, mutations: ["/n++", destructive] });
       await expect(sent).rejects.toMatchObject({ code: "invalid_body" });
     }
-    await fixture.lockd.mutate({ ...lease, mutations: ["/list/1++", "/list/k/x=1"] });
+    await fixture.lockd.mutate({ ...lease, mutations: ["/list/1++", "/list=0", "/list/k/x=1"] });
     expect(await fixture.leasedText(lease)).toBe(
       `{"n":2,"note":"${note}","list":{"k":{"x":1}},"new":"x"}`,
     );

@@ -27,6 +27,8 @@ export function checkRedrives(evidence: Evidence, report: Report): void {
       const text = `was redriven at ${atMs.toFixed(1)}, before ${passed.messageId} of its group`;
       report("P08 redrive order", messageId, text);
     }
+    // A redrive tells its own messages by the times in their ids.
+    if (evidence.clockFaults) continue;
     const walk = onlyWalkOf(evidence, redrive);
     const earlier = redrives.find(
       (one) =>
