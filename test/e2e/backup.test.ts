@@ -165,7 +165,7 @@ test("of two restores at once one fills the store, and the other is refused", as
   const server = sandbox.start(serveMemory);
   await server.waitForStderr('"listening"');
   const url = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
-  const paused = "head -c 200 copy; until [ -e go ]; do sleep 0.1; done; tail -c +201 copy";
+  const paused = "head -c -9 copy; until [ -e go ]; do sleep 0.1; done; tail -c 9 copy";
   const slow = sandbox.runScript(`{ ${paused}; } | lockd restore - -s ${url}`);
   const readOrders = () => sandbox.run(["get", "orders", "--public", "-s", url]);
   await until(async () => (await readOrders()).stderr.includes("restore_unfinished"));
