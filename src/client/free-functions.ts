@@ -29,9 +29,9 @@ export function generateCorrelationId(): string {
 export function acquire(
   client: LockdClient,
   request: AcquireRequest,
-  o?: Call,
+  options?: Call,
 ): Promise<LeaseSession> {
-  return client.acquire(request, o);
+  return client.acquire(request, options);
 }
 
 /** Runs `handler` under a lease and commits its changes, like `client.acquireForUpdate`. */
@@ -39,62 +39,62 @@ export function acquireForUpdate<T>(
   client: LockdClient,
   request: AcquireRequest,
   handler: (context: UpdateContext) => Promise<T>,
-  o?: Call<{ retryHandler?: boolean | undefined }>,
+  options?: Call<{ retryHandler?: boolean | undefined }>,
 ): Promise<T> {
-  return client.acquireForUpdate(request, handler, o);
+  return client.acquireForUpdate(request, handler, options);
 }
 
 /** Reads the state under a lease, including staged changes, like `session.get`. */
-export function get(session: StateAccess, o?: Call): Promise<StateSnapshot> {
-  return session.get(o);
+export function get(session: StateAccess, options?: Call): Promise<StateSnapshot> {
+  return session.get(options);
 }
 
 /** Reads the state's bytes, or null if there is no state, like `session.getBytes`. */
-export function getBytes(session: StateAccess, o?: Call): Promise<Uint8Array | null> {
-  return session.getBytes(o);
+export function getBytes(session: StateAccess, options?: Call): Promise<Uint8Array | null> {
+  return session.getBytes(options);
 }
 
 /** Stages a whole JSON document, like `session.update`. The release commits it. */
 export function update(
   session: StateAccess,
   body: BodyInput,
-  o?: Call<UpdateOptions>,
+  options?: Call<UpdateOptions>,
 ): Promise<UpdateResult> {
-  return session.update(body, o);
+  return session.update(body, options);
 }
 
 /** Stages a JSON document from bytes, like `session.updateBytes`. */
 export function updateBytes(
   session: StateAccess,
   body: Uint8Array,
-  o?: Call<UpdateOptions>,
+  options?: Call<UpdateOptions>,
 ): Promise<UpdateResult> {
-  return session.updateBytes(body, o);
+  return session.updateBytes(body, options);
 }
 
 /** Stages the result of LQL mutations, like `session.mutate`. */
 export function mutate(
   session: StateAccess,
   lql: string | readonly string[],
-  o?: Call<MutateOptions>,
+  options?: Call<MutateOptions>,
 ): Promise<UpdateResult> {
-  return session.mutate(lql, o);
+  return session.mutate(lql, options);
 }
 
 /** Stages the removal of the state, like `session.remove`. */
 export function remove(
   session: StateAccess,
-  o?: Call<CasOptions>,
+  options?: Call<CasOptions>,
 ): Promise<{ removed: boolean; newVersion?: number }> {
-  return session.remove(o);
+  return session.remove(options);
 }
 
 /** Ends a lease and commits what it staged, or rolls that back, like `session.release`. */
 export function release(
   session: LeaseSession,
-  o?: Call<{ rollback?: boolean | undefined }>,
+  options?: Call<{ rollback?: boolean | undefined }>,
 ): Promise<void> {
-  return session.release(o);
+  return session.release(options);
 }
 
 /**
@@ -104,30 +104,30 @@ export async function updateState(
   client: LockdClient,
   ids: LeaseIds,
   body: BodyInput,
-  o?: Call<UpdateOptions>,
+  options?: Call<UpdateOptions>,
 ): Promise<UpdateResult> {
   await using session = client.attachSession(ids);
-  return await session.update(body, o);
+  return await session.update(body, options);
 }
 
 /** Releases a lease that was acquired elsewhere. */
 export async function releaseLease(
   client: LockdClient,
   ids: LeaseIds,
-  o?: Call<{ rollback?: boolean | undefined }>,
+  options?: Call<{ rollback?: boolean | undefined }>,
 ): Promise<void> {
   await using session = client.attachSession(ids);
-  await session.release(o);
+  await session.release(options);
 }
 
 /** Renews a lease that was acquired elsewhere and returns its new expiry. */
 export async function keepAliveLease(
   client: LockdClient,
   ids: LeaseIds,
-  o?: Call<{ ttlMs?: number | undefined }>,
+  options?: Call<{ ttlMs?: number | undefined }>,
 ): Promise<Date> {
   await using session = client.attachSession(ids);
-  return await session.keepAlive(o);
+  return await session.keepAlive(options);
 }
 
 /** Runs a function once under a lease, like `client.withLease`. */
@@ -145,7 +145,7 @@ export function withLease<T>(client: LockdClient, ...call: LeaseWork<T>): Promis
 export function withTransaction<T>(
   client: LockdClient,
   work: (tx: Transaction) => Promise<T>,
-  o?: Call<TransactionOptions>,
+  options?: Call<TransactionOptions>,
 ): Promise<T> {
-  return client.transaction(work, o);
+  return client.transaction(work, options);
 }

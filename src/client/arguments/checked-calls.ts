@@ -33,7 +33,7 @@ export function checkCalls<Target extends object>(
     const method = methods[name];
     if (method === undefined) continue;
     const takesWork = parameters.length === 0 || parameters.some(([, kind]) => kind === "function");
-    const required = parameters.filter(([each]) => !each.endsWith("?"));
+    const required = parameters.filter(([parameter]) => !parameter.endsWith("?"));
     // Most calls have no options, and often nothing else to check.
     const unchecked = required.every(([, kind]) => kind === "any") ? required.length : -1;
     const check: Check = (args) => {
@@ -87,8 +87,8 @@ function isFunction(value: unknown): value is Method {
   return typeof value === "function";
 }
 
-function markErrorsOf(arg: unknown): unknown {
-  return isFunction(arg) ? (...args: unknown[]) => runCallersWork(arg, args) : arg;
+function markErrorsOf(argument: unknown): unknown {
+  return isFunction(argument) ? (...args: unknown[]) => runCallersWork(argument, args) : argument;
 }
 
 async function runCallersWork(work: Method, args: unknown[]): Promise<unknown> {

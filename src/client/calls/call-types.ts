@@ -35,6 +35,6 @@ export interface OnceBody extends AsyncDisposable {
   text(): Promise<string>;
   json<T = unknown>(): Promise<T>;
   /** @returns bytes written */
-  pipeTo(dst: WritableStream<Uint8Array> | NodeJS.WritableStream): Promise<number>;
+  pipeTo(destination: WritableStream<Uint8Array> | NodeJS.WritableStream): Promise<number>;
   close(): Promise<void>;
 }

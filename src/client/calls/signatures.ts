@@ -2,11 +2,15 @@
  * Describes the parameters of the library's methods as data, to validate calls from untyped
  * programs. Each signature stands beside its methods; here is what they have in common.
  */
+import type { Decimal } from "../../api/call.ts";
 import type { WaitMs } from "./call-options.ts";
 import type { BodyInput, CallOptions } from "./call-types.ts";
+import type { ClientLogger } from "./client-options.ts";
 
 /** The kinds that accept every value of `Type`. */
-type KindOf<Type> = [Type] extends [string]
+type KindOf<Type> = CommonKindOf<Type> | SpecialKindOf<Type>;
+
+type CommonKindOf<Type> = [Type] extends [string]
   ? "text" | "key" | "queue" | "namespace"
   : [Type] extends [number]
     ? "number" | "ms"
@@ -29,6 +33,19 @@ type KindOfObject<Type> = [Type] extends [AbortSignal]
           : [Type] extends [BodyInput | object | null]
             ? "payload"
             : never;
+
+/** The kinds that are made for one type. */
+interface SpecialKinds {
+  dedupeKey: string | false;
+  decimal: Decimal;
+  texts: string | readonly string[];
+  attributes: Readonly<Record<string, unknown>>;
+  logger: ClientLogger;
+}
+
+type SpecialKindOf<Type> = {
+  [Name in keyof SpecialKinds]: [Type] extends [SpecialKinds[Name]] ? Name : never;
+}[keyof SpecialKinds];
 
 type Method = (...args: never[]) => unknown;
 

@@ -18,11 +18,14 @@ export async function txnWithParticipants(
     if (!(error instanceof ForbiddenError)) throw error;
     // `explain` takes the right to read everything. The slower overview lists our own transactions.
     const { transactions, moreTransactions } = await lockd.observation.overview({ limit: 0 }, call);
-    const open = transactions.find((one) => one.txnId === txnId);
+    const open = transactions.find((transaction) => transaction.txnId === txnId);
     if (open === undefined && moreTransactions) throw error;
     // A transaction that is not listed is finished or unknown, so a replay changes nothing.
     const { state } = open ?? (await lockd.transactions.replay({ txnId }, call));
-    const participants = (open?.participants ?? []).map((one) => ({ ...one, now: "enlisted" }));
+    const participants = (open?.participants ?? []).map((participant) => ({
+      ...participant,
+      now: "enlisted",
+    }));
     return { txnId, state, participants, decider: open?.decider };
   }
 }

@@ -51,14 +51,18 @@ const consumerOptions = {
 export function startConsumers<Handle = never>(
   client: LockdClient,
   configs: readonly (ConsumerConfig<Handle> | TransactionalConsumerConfig)[],
-  o?: Call<object>,
+  options?: Call<object>,
 ): ConsumerGroup {
   try {
     const inside = internalsOf(client, "startConsumers");
     const signature = { client: "any", consumers: "list", "options?": call } as const;
-    checkArguments("startConsumers", Object.entries(signature), [client, configs, o]);
+    checkArguments("startConsumers", Object.entries(signature), [client, configs, options]);
     const all = configs.map((config) => withoutNulls(config, consumerOptions));
-    return startGroup(inside, all as unknown as ConsumerConfig[], withoutNulls(o ?? undefined));
+    return startGroup(
+      inside,
+      all as unknown as ConsumerConfig[],
+      withoutNulls(options ?? undefined),
+    );
   } catch (error) {
     throw atCaller(error, startConsumers);
   }
@@ -67,9 +71,9 @@ export function startConsumers<Handle = never>(
 function startGroup(
   inside: InternalClient,
   configs: readonly ConsumerConfig[],
-  o: Call<object> | undefined,
+  given: Call<object> | undefined,
 ): ConsumerGroup {
-  const { signal } = callOptions(o);
+  const { signal } = callOptions(given);
   const signals = new GroupSignals();
   const consumers = checkConfigs(configs).flatMap((config) => {
     const acks = new BatchedAcks(inside, signals.ending);
@@ -113,10 +117,10 @@ function startGroup(
 export async function runConsumers<Handle = never>(
   client: LockdClient,
   configs: readonly (ConsumerConfig<Handle> | TransactionalConsumerConfig)[],
-  o?: Call<object>,
+  options?: Call<object>,
 ): Promise<void> {
   try {
-    await startConsumers(client, configs, o).done;
+    await startConsumers(client, configs, options).done;
   } catch (error) {
     throw atCaller(error, runConsumers);
   }

@@ -44,9 +44,9 @@ export class GroupSignals {
   }
 
   /** Resolves with `ended`, which must not reject. @throws LockdConfigError before it begins */
-  async drain(clock: ClientClock, ended: Promise<unknown>, o?: DrainOptions): Promise<void> {
-    checkArguments("drain", [["options?", { timeoutMs: "ms" }]], [o]);
-    const timeoutMs = o?.timeoutMs ?? drainTimeoutMsDefault;
+  async drain(clock: ClientClock, ended: Promise<unknown>, options?: DrainOptions): Promise<void> {
+    checkArguments("drain", [["options?", { timeoutMs: "ms" }]], [options]);
+    const timeoutMs = options?.timeoutMs ?? drainTimeoutMsDefault;
     if (typeof timeoutMs !== "number" || timeoutMs < 0) {
       throw invalidOption("drain: timeoutMs must be a number of 0 or more");
     }

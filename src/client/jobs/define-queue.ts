@@ -47,11 +47,11 @@ interface Definition extends Destination {
 export function defineQueue<Payload, Result = unknown, Input = Payload>(
   client: LockdClient,
   name: string,
-  o?: QueueOptions<Payload, Input>,
+  options?: QueueOptions<Payload, Input>,
 ): Queue<Payload, Result, Input> {
   let definition: Definition;
   try {
-    definition = checkedDefinition(client, name, o);
+    definition = checkedDefinition(client, name, options);
   } catch (error) {
     throw atCaller(error, defineQueue);
   }
@@ -63,14 +63,14 @@ export function defineQueue<Payload, Result = unknown, Input = Payload>(
     in: ((target: object, transaction?: unknown) =>
       producerIn(definition, target, transaction)) as Queue<unknown>["in"],
     wait: (messageId, call) => client.queues.wait(name, messageId, { ...call, namespace }),
-    work(run, options) {
+    work(run, workOptions) {
       if (typeof run !== "function") throw invalidOption("work(handler, options?) needs a handler");
       const handler = async (context: ConsumerContext) => {
         const payload = await receivedPayload(definition, context);
         // A copy of the context would make a signal for each job.
         return await run(Object.assign(context, { payload }) as Parameters<typeof run>[0]);
       };
-      const { signal, ...consumer } = options ?? {};
+      const { signal, ...consumer } = workOptions ?? {};
       const config = { ...(consumer as object), queue: name, namespace, handler };
       return startConsumers(client, [config], { signal });
     },
@@ -81,13 +81,14 @@ export function defineQueue<Payload, Result = unknown, Input = Payload>(
 function checkedDefinition(
   client: LockdClient,
   queue: string,
-  o: QueueOptions<unknown, unknown> | undefined,
+  given: QueueOptions<unknown, unknown> | undefined,
 ): Definition {
   checkClient(client, "defineQueue");
-  if ("~standard" in Object(o)) throw invalidOption("defineQueue: pass the schema as { schema }");
-  checkArguments("defineQueue", signature, [client, queue, o]);
+  if ("~standard" in Object(given))
+    throw invalidOption("defineQueue: pass the schema as { schema }");
+  checkArguments("defineQueue", signature, [client, queue, given]);
   normalizeQueue(queue);
-  const { schema, namespace, ...defaults } = o ?? {};
+  const { schema, namespace, ...defaults } = given ?? {};
   if (schema && typeof schema["~standard"]?.validate !== "function") {
     throw invalidOption("defineQueue: schema must be a Standard Schema, such as one of zod");
   }
@@ -166,13 +167,13 @@ function producer(
 ): JobProducer<unknown> {
   const { queue } = definition;
   return {
-    enqueue: async (payload, o) =>
+    enqueue: async (payload, options) =>
       await target.enqueue(
         queue,
         payloadText(definition, payload),
-        enqueueOptionsOf(definition, o),
+        enqueueOptionsOf(definition, options),
       ),
-    async enqueueMany(jobs, o) {
+    async enqueueMany(jobs, options) {
       checkArguments("enqueueMany", [["jobs", "list"]], [jobs]);
       const messages = jobs.map((job, at) => {
         if (!("payload" in Object(job))) {
@@ -180,7 +181,7 @@ function producer(
         }
         return { ...job, payload: payloadText(definition, job.payload, `jobs[${at}].payload`) };
       });
-      return await target.enqueueMany(queue, messages, enqueueOptionsOf(definition, o));
+      return await target.enqueueMany(queue, messages, enqueueOptionsOf(definition, options));
     },
   };
 }
@@ -197,9 +198,14 @@ function producerIn(definition: Definition, target: object, transaction: unknown
     );
   }
   const database = target as Database<unknown>;
-  const enqueue = async (payload: unknown, o?: object): Promise<void> => {
+  const enqueue = async (payload: unknown, options?: object): Promise<void> => {
     const text = payloadText(definition, payload);
-    await database.enqueue(transaction, definition.queue, text, enqueueOptionsOf(definition, o));
+    await database.enqueue(
+      transaction,
+      definition.queue,
+      text,
+      enqueueOptionsOf(definition, options),
+    );
   };
   return { enqueue };
 }

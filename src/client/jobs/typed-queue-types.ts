@@ -47,11 +47,11 @@ export interface QueueOptions<Payload, Input = Payload> extends JobDefaults {
 /** Adds jobs to a typed queue. */
 export interface JobProducer<Input> {
   /** @throws LockdConfigError with code invalid_payload, and then nothing is stored */
-  readonly enqueue: (payload: Input, o?: Call<JobOptions>) => Promise<EnqueueResult>;
+  readonly enqueue: (payload: Input, options?: Call<JobOptions>) => Promise<EnqueueResult>;
   /** As `client.enqueueMany`. If one payload is wrong, none is stored. */
   readonly enqueueMany: (
     jobs: readonly (JobOptions & { payload: Input })[],
-    o?: Call<JobDefaults>,
+    options?: Call<JobDefaults>,
   ) => Promise<EnqueueResult[]>;
 }
 
@@ -60,7 +60,7 @@ export interface OutboxProducer<Input> {
   /** As `database.enqueue`. @throws LockdConfigError with code invalid_payload */
   readonly enqueue: (
     payload: Input,
-    o?: JobOptions & Pick<CallOptions, "correlationId">,
+    options?: JobOptions & Pick<CallOptions, "correlationId">,
   ) => Promise<void>;
 }
 
@@ -106,8 +106,8 @@ export interface Queue<Payload, Result = unknown, Input = Payload> extends JobPr
    */
   readonly work: <Handle = never, InTransaction extends boolean = false>(
     handler: (job: Job<Payload, Handle, InTransaction>) => Result | Promise<Result>,
-    o?: WorkOptions<Handle, InTransaction>,
+    options?: WorkOptions<Handle, InTransaction>,
   ) => ConsumerGroup;
   /** As `queues.wait`: the job's result, if the queue keeps outcomes. */
-  readonly wait: (messageId: string, o?: Call) => Promise<Result>;
+  readonly wait: (messageId: string, options?: Call) => Promise<Result>;
 }

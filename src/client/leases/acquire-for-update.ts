@@ -85,7 +85,7 @@ class HandlerContext extends StateCalls implements UpdateContext {
     this.session = session;
     this.state = state;
     this.attempt = attempt;
-    this.keepAlive = (o) => session.keepAlive(o);
+    this.keepAlive = (options) => session.keepAlive(options);
     this.#work = work;
   }
 
@@ -103,10 +103,10 @@ class SessionWithState extends Session implements UpdateSession {
     this.state = state;
   }
 
-  override async endLease(o?: ReleaseOptions): Promise<void> {
+  override async endLease(options?: ReleaseOptions): Promise<void> {
     // An unread state body must not hold up the release.
     await this.state.close().catch(() => {});
-    await super.endLease(o);
+    await super.endLease(options);
   }
 }
 

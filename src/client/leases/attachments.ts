@@ -46,17 +46,17 @@ export function attachmentReader(
   wrap = (body: BodyOutStream) => body,
 ): AttachmentReader {
   const attachments = () => access.lockd.attachments;
-  const list = (o?: Call): Promise<AttachmentInfo[]> =>
+  const list = (options?: Call): Promise<AttachmentInfo[]> =>
     access.whileOpen("list attachments", async () => {
-      const found = await attachments().list(access.address(), access.transportOptions(o));
+      const found = await attachments().list(access.address(), access.transportOptions(options));
       return found.attachments.map(attachmentInfo);
     });
-  const retrieve = (s: AttachmentSelector, o?: Call): Promise<AttachmentBody> =>
+  const retrieve = (selector: AttachmentSelector, options?: Call): Promise<AttachmentBody> =>
     access.whileOpen("retrieve an attachment", async () => {
-      const request = { ...access.address(), ...checkedSelector(s) };
+      const request = { ...access.address(), ...checkedSelector(selector) };
       const { attachment, body } = await attachments().retrieve(
         request,
-        access.transportOptions(o),
+        access.transportOptions(options),
       );
       const checked = new ReadOnceBody(wrap(verifiedBody(body, attachment)), attachment.size);
       return Object.assign(checked, { info: attachmentInfo(attachment) });
@@ -64,9 +64,9 @@ export function attachmentReader(
   const reader: AttachmentReader = {
     list,
     retrieve,
-    async *retrieveAll(o) {
-      for (const { id, name } of await list(o)) {
-        await using body = await retrieve({ id, name }, o);
+    async *retrieveAll(options) {
+      for (const { id, name } of await list(options)) {
+        await using body = await retrieve({ id, name }, options);
         yield body;
       }
     },
@@ -102,12 +102,12 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
   };
   const store: AttachmentStore = {
     ...attachmentReader(lease, wrap),
-    attach({ body, ...options }, o) {
+    attach({ body, ...options }, call) {
       const sent = streamedBody(body);
-      return lease.change("attach", o, async () => {
+      return lease.change("attach", call, async () => {
         const { name, contentType, maxBytes, preventOverwrite } = options;
         const request = { ...lease.address(), name, contentType, maxBytes, preventOverwrite };
-        const result = await attachments().attach(request, sent, lease.transportOptions(o));
+        const result = await attachments().attach(request, sent, lease.transportOptions(call));
         const { attachment, noop, version } = result;
         lease.sawToken(result.fencingToken);
         if (!noop) {
@@ -117,22 +117,25 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
         return { attachment: attachmentInfo(attachment), noop, version };
       });
     },
-    delete: (s, o) =>
-      lease.change("delete an attachment", o, async () => {
-        const request = { ...lease.address(), ...checkedSelector(s) };
-        const result = await attachments().delete(request, lease.transportOptions(o));
+    delete: (selector, options) =>
+      lease.change("delete an attachment", options, async () => {
+        const request = { ...lease.address(), ...checkedSelector(selector) };
+        const result = await attachments().delete(request, lease.transportOptions(options));
         const { deleted, version } = result;
         lease.sawToken(result.fencingToken);
         if (deleted) {
           lease.stagedAttachments(version);
-          if (s.name === undefined) lease.attached.clear();
-          else lease.attached.delete(s.name);
+          if (selector.name === undefined) lease.attached.clear();
+          else lease.attached.delete(selector.name);
         }
         return { deleted, ...(version > 0 ? { version } : {}) };
       }),
-    deleteAll: (o) =>
-      lease.change("delete attachments", o, async () => {
-        const result = await attachments().deleteAll(lease.address(), lease.transportOptions(o));
+    deleteAll: (options) =>
+      lease.change("delete attachments", options, async () => {
+        const result = await attachments().deleteAll(
+          lease.address(),
+          lease.transportOptions(options),
+        );
         const { deleted, version } = result;
         lease.sawToken(result.fencingToken);
         lease.stagedAttachments(version, deleted > 0 ? 1 : 0);

@@ -158,60 +158,66 @@ export type AttachmentBody = OnceBody & { readonly info: AttachmentInfo };
 
 /** Read access to the attachments of a key. */
 export interface AttachmentReader {
-  list(o?: Call): Promise<AttachmentInfo[]>;
+  list(options?: Call): Promise<AttachmentInfo[]>;
   /** @throws LockdApiError with code attachment_not_found */
-  retrieve(s: AttachmentSelector, o?: Call): Promise<AttachmentBody>;
+  retrieve(selector: AttachmentSelector, options?: Call): Promise<AttachmentBody>;
   /** Opens one attachment at a time, closing each before the next. */
-  retrieveAll(o?: Call): AsyncIterable<AttachmentBody>;
+  retrieveAll(options?: Call): AsyncIterable<AttachmentBody>;
 }
 
 /** Attachments under a lease. Bodies that are still open when the session ends are closed. */
 export interface AttachmentStore extends AttachmentReader {
   /** Stages; visible to others after the commit. @throws LeaseLostError, LockdApiError */
-  attach(a: AttachOptions, o?: Call): Promise<AttachResult>;
-  delete(s: AttachmentSelector, o?: Call): Promise<{ deleted: boolean; version?: number }>;
-  deleteAll(o?: Call): Promise<{ deleted: number; version?: number }>;
+  attach(attachment: AttachOptions, options?: Call): Promise<AttachResult>;
+  delete(
+    selector: AttachmentSelector,
+    options?: Call,
+  ): Promise<{ deleted: boolean; version?: number }>;
+  deleteAll(options?: Call): Promise<{ deleted: number; version?: number }>;
 }
 
 /** Methods shared by lease sessions and update contexts. */
 export interface StateAccess {
   /** Reads the state, including staged changes. @throws LeaseLostError, LockdApiError */
-  get(o?: Call): Promise<StateSnapshot>;
+  get(options?: Call): Promise<StateSnapshot>;
   /** null when there is no state. */
-  getBytes(o?: Call): Promise<Uint8Array | null>;
+  getBytes(options?: Call): Promise<Uint8Array | null>;
   /** @throws StateNotFoundError when there is no state */
-  load<T = unknown>(o?: Call): Promise<T>;
-  loadOr<T>(fallback: T, o?: Call): Promise<T>;
+  load<T = unknown>(options?: Call): Promise<T>;
+  loadOr<T>(fallback: T, options?: Call): Promise<T>;
   /** Stage a full JSON document. @throws ConflictError, LeaseLostError */
-  update(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult>;
-  updateBytes(body: Uint8Array, o?: Call<UpdateOptions>): Promise<UpdateResult>;
+  update(body: BodyInput, options?: Call<UpdateOptions>): Promise<UpdateResult>;
+  updateBytes(body: Uint8Array, options?: Call<UpdateOptions>): Promise<UpdateResult>;
   /** As `update`, but without buffering, and so without retries. */
-  updateStream(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult>;
-  save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult>;
+  updateStream(body: BodyInput, options?: Call<UpdateOptions>): Promise<UpdateResult>;
+  save(value: unknown, options?: Call<UpdateOptions>): Promise<UpdateResult>;
   /**
    * Changes the state on the server. Takes an array of LQL expressions, or one text with several.
    * An increment without conditions is never sent twice.
    * @throws LqlSyntaxError, ConflictError, LeaseLostError
    */
-  mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult>;
+  mutate(lql: string | readonly string[], options?: Call<MutateOptions>): Promise<UpdateResult>;
   /** As `mutate`, but applied in this process, so values may come from files. No retries. */
-  mutateLocal(lql: string | readonly string[], o?: Call<MutateLocalOptions>): Promise<UpdateResult>;
+  mutateLocal(
+    lql: string | readonly string[],
+    options?: Call<MutateLocalOptions>,
+  ): Promise<UpdateResult>;
   updateMetadata(
-    m: { queryHidden: boolean },
-    o?: Call<{ ifVersion?: number | null | undefined }>,
+    metadata: { queryHidden: boolean },
+    options?: Call<{ ifVersion?: number | null | undefined }>,
   ): Promise<{ version: number; queryHidden?: boolean }>;
-  remove(o?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }>;
+  remove(options?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }>;
   /**
    * Replaces the state, commits and releases, in one round trip if the server supports that. After
    * a failure the lease is no longer renewed.
    * @throws ConflictError, LeaseLostError
    */
-  updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult>;
+  updateAndRelease(body: BodyInput, options?: Call<UpdateOptions>): Promise<UpdateResult>;
   /**
    * As updateAndRelease, with an ordinary value. At the end of `withLease` it saves one of the
    * three calls and durable writes. It commits at once, so a later exception does not roll it back.
    */
-  saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult>;
+  saveAndRelease(value: unknown, options?: Call<UpdateOptions>): Promise<UpdateResult>;
 }
 
 /**
@@ -244,13 +250,13 @@ export interface LeaseSession extends StateAccess, AsyncDisposable {
   rollbackOnDispose: boolean;
   readonly attachments: AttachmentStore;
   /** Renews the lease, by default for its original `ttlMs`. @throws LeaseLostError */
-  keepAlive(o?: Call<{ ttlMs?: number | undefined }>): Promise<Date>;
+  keepAlive(options?: Call<{ ttlMs?: number | undefined }>): Promise<Date>;
   /**
    * Commits (default) or rolls back. Renewals stop with this call: if it fails, call it again or
    * let the lease expire.
    * @throws LeaseLostError when staged work was lost
    */
-  release(o?: Call<{ rollback?: boolean | undefined }>): Promise<void>;
+  release(options?: Call<{ rollback?: boolean | undefined }>): Promise<void>;
   /** As `release`, limited to `closeTimeoutMs`. */
   close(): Promise<void>;
 }
@@ -264,7 +270,7 @@ export interface UpdateContext extends StateAccess {
   readonly signal: AbortSignal;
   /** Counts from 1. */
   readonly attempt: number;
-  keepAlive(o?: Call<{ ttlMs?: number | undefined }>): Promise<Date>;
+  keepAlive(options?: Call<{ ttlMs?: number | undefined }>): Promise<Date>;
 }
 
 /** A session together with the state at the time of the acquire. */
@@ -272,7 +278,11 @@ export interface UpdateSession extends LeaseSession {
   readonly state: StateSnapshot;
 }
 
-/** What `describe` reports about a key. It needs no lease. */
+/**
+ * What `describe` reports about a key. It needs no lease. `owner`, `leaseId` and `expiresAt` stay
+ * after the lease has expired, until the next acquire or sweep. `expiresAt` is rounded down to a
+ * second.
+ */
 export interface KeyDescription {
   readonly namespace: string;
   readonly key: string;

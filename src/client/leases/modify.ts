@@ -114,16 +114,21 @@ export class Modification {
   #open: OpenRequest | undefined;
   #committed: string | undefined;
 
-  constructor(client: ModifyHost, key: string, change: Change, o: Call<ModifyOptions> | undefined) {
+  constructor(
+    client: ModifyHost,
+    key: string,
+    change: Change,
+    options: Call<ModifyOptions> | undefined,
+  ) {
     if (key.trim() === "") throw invalidOption("modify(key, change, options?): the key is empty");
-    const { namespace = client.namespace, waitMs } = callOptions(o);
+    const { namespace = client.namespace, waitMs } = callOptions(options);
     this.#client = client;
     this.#namespace = namespace;
     this.#key = key;
     this.#name = `${namespace}/${key}`;
     this.#change = change;
     this.#waitMs = waitMs;
-    this.#limit = new CallLimit(client.options.clock, transportOptions(client, o));
+    this.#limit = new CallLimit(client.options.clock, transportOptions(client, options));
   }
 
   async run<T>(): Promise<T> {

@@ -230,7 +230,7 @@ class SlotSearch {
       if (this.#free.size > 0) {
         // Prefer the lowest slot. After two misses pick at random, or concurrent callers would
         // collide at every slot.
-        const free = [...this.#free].sort((a, b) => a - b);
+        const free = [...this.#free].sort((first, second) => first - second);
         const at = misses < 2 ? 0 : Math.floor(systemClientRandom.fraction() * free.length);
         const grant = await this.#tryAcquire(free[at] ?? 1, caller);
         if (grant !== undefined) return grant;
@@ -246,7 +246,7 @@ class SlotSearch {
     const { slots } = this.#options;
     const key = [this.#namespace, this.#prefix.slice(0, -1)].filter(Boolean).join("/");
     // The statuses of a poll arrive in any order.
-    const bySlot = [...this.#owners].sort(([one], [other]) => one - other);
+    const bySlot = [...this.#owners].sort(([first], [second]) => first - second);
     const holders = holdersText(
       bySlot.map(([, owner]) => owner),
       slots,

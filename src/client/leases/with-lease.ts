@@ -203,7 +203,7 @@ export async function tryWithLease<T>(
  * `withLease` for a client that lacks it: a test double, or one from release 0.1.0 of this library.
  */
 export async function withAcquired<T>(
-  client: { acquire(request: AcquireRequest, o: CallOptions): Promise<LeaseSession> },
+  client: { acquire(request: AcquireRequest, options: CallOptions): Promise<LeaseSession> },
   call: WorkCall<T>,
 ): Promise<T> {
   const { signal } = call.options;

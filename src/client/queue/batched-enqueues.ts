@@ -131,7 +131,7 @@ export class BatchedEnqueues {
   }
 
   #together(batch: Batch<Member>, call: TransportCall) {
-    const hasOneId = batch.every((one) => one.call.correlationId === call.correlationId);
+    const hasOneId = batch.every((entry) => entry.call.correlationId === call.correlationId);
     const shared = hasOneId ? call : { ...call, correlationId: undefined };
     return unknownIfAborted(shared, (noted) => this.#batches.together(batch, noted));
   }

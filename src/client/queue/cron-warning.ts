@@ -11,8 +11,8 @@ const everyDay = /^(\*\/1|1-31|0-[67]|sun-sat|mon-sun)$/;
 export function cronWarning(cron: string): string | undefined {
   const [minute, hour, day = "*", month, weekday = "*"] = cron.split(" ");
   const fields = [day, weekday];
-  const needsBoth = weekday.startsWith("+") || fields.some((one) => /(^|,)[*?](,|$)/.test(one));
-  if (needsBoth || !fields.some((one) => one.startsWith("*/"))) return undefined;
+  const needsBoth = weekday.startsWith("+") || fields.some((field) => /(^|,)[*?](,|$)/.test(field));
+  if (needsBoth || !fields.some((field) => field.startsWith("*/"))) return undefined;
   const isEveryDay = everyDay.test(day);
   const isEveryWeekday = everyDay.test(weekday) || weekday === "1-7";
   if (isEveryDay && isEveryWeekday) return undefined;

@@ -82,7 +82,9 @@ export async function giveBack(
   const signal = AbortSignal.timeout(giveBackMsMax);
   try {
     const call = { ...withoutRestartWait, signal, correlationId: correlationId || undefined };
-    await withCurrentEtag({ ...addressOf(delivery), intent }, (one) => queues.nack(one, call));
+    await withCurrentEtag({ ...addressOf(delivery), intent }, (request) =>
+      queues.nack(request, call),
+    );
   } catch (error) {
     warn(`message ${delivery.messageId} comes back when its lease ends: ${reasonOf(error)}`);
   }

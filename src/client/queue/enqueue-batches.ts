@@ -112,7 +112,7 @@ export class EnqueueBatches {
     const { namespace, queue, txnId, txnLocal } = request;
     const target =
       txnId === undefined ? { namespace, queue } : { namespace, queue, txnId, txnLocal };
-    const messages = batch.map((one) => inBatch(one, this.#ownId(one.call, call)));
+    const messages = batch.map((entry) => inBatch(entry, this.#ownId(entry.call, call)));
     const keyed = { ...call, repeatKey: isKeyed === false ? undefined : mintRepeatKey() };
     try {
       return (await this.#lockd.queues.enqueueMany({ ...target, messages }, keyed)).messages;

@@ -12,18 +12,18 @@ import type { DequeueOptions } from "./queue-types.ts";
 export const maxDeliveriesDefault = 100;
 
 /** The request fields that dequeue and subscribe have in common. */
-export function consumerFields(queue: string, o: DequeueOptions) {
-  checkOwner(o.owner, "a consumer");
+export function consumerFields(queue: string, options: DequeueOptions) {
+  checkOwner(options.owner, "a consumer");
   return {
     queue,
-    owner: o.owner,
-    txnId: o.txnId,
-    txnLocal: o.txnLocal,
-    txnBound: o.txnBound === true ? true : undefined,
-    visibilityTimeoutSeconds: secondsOf("visibilityMs", o.visibilityMs),
-    waitSeconds: blockSeconds(o.waitMs),
+    owner: options.owner,
+    txnId: options.txnId,
+    txnLocal: options.txnLocal,
+    txnBound: options.txnBound === true ? true : undefined,
+    visibilityTimeoutSeconds: secondsOf("visibilityMs", options.visibilityMs),
+    waitSeconds: blockSeconds(options.waitMs),
     exact: true,
-    startAfter: o.startAfter,
+    startAfter: options.startAfter,
   };
 }
 

@@ -26,25 +26,25 @@ import { sendNack } from "./send-nack.ts";
 /** Whole queues, dead letters, and deliveries known only by their ids. */
 export function queueAdmin(client: ClientBase): QueueAdmin {
   const queues = () => client.lockd.queues;
-  const asHolder = (o: Call<object> | undefined): TransportCall => {
-    return { ...transportOptions(client, o), leaseLeftMs: unknownTimeLeft };
+  const asHolder = (options: Call<object> | undefined): TransportCall => {
+    return { ...transportOptions(client, options), leaseLeftMs: unknownTimeLeft };
   };
   return {
-    async *list(o) {
-      const { namespace } = callOptions(o);
+    async *list(options) {
+      const { namespace } = callOptions(options);
       const read = (cursor?: string) =>
-        queues().list({ namespace, cursor }, transportOptions(client, o));
+        queues().list({ namespace, cursor }, transportOptions(client, options));
       for await (const page of pagesOf(read)) yield* page.queues.map(results.queueSummary);
     },
 
     ...operatorCalls(client),
     ...jobCalls(client),
 
-    async *deadLetters(queue, o) {
-      const address = addressOf(client, queue, o);
+    async *deadLetters(queue, options) {
+      const address = addressOf(client, queue, options);
       const damaged: DamagedLetter[] = [];
       const read = (cursor?: string) =>
-        queues().deadLetters({ ...address, cursor }, transportOptions(client, o));
+        queues().deadLetters({ ...address, cursor }, transportOptions(client, options));
       for await (const page of pagesOf(read)) {
         yield* page.letters.map(results.deadLetter);
         damaged.push(...page.damaged);
@@ -53,9 +53,12 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       if (error !== undefined) throw error;
     },
 
-    async deadLetter(queue, messageId, o) {
-      const request = { ...addressOf(client, queue, o), messageId };
-      const { letter, payload } = await queues().deadLetter(request, transportOptions(client, o));
+    async deadLetter(queue, messageId, options) {
+      const request = { ...addressOf(client, queue, options), messageId };
+      const { letter, payload } = await queues().deadLetter(
+        request,
+        transportOptions(client, options),
+      );
       const body = new ReadOnceBody(payload, letter.payloadBytes);
       return { ...results.deadLetter(letter), payload: body };
     },
@@ -63,22 +66,22 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
     redrive: changeAll(client, "redrive"),
     purge: changeAll(client, "purge"),
 
-    async ack(ids, o) {
-      const { stateEtag, result } = callOptions(o);
+    async ack(ids, options) {
+      const { stateEtag, result } = callOptions(options);
       const job = messageOf(client, ids);
       const jobResult = new JobResult(job, client.options).set(result);
       const request = { ...job, stateEtag, ...jobResult.given };
-      const call = asHolder(o);
+      const call = asHolder(options);
       const acked = await unknownIfAborted(call, (noted) => queues().ack(request, noted));
       jobResult.confirm(acked.resultDropped);
     },
 
-    async nack(ids, o) {
-      const { delayMs, error, intent } = callOptions(o);
+    async nack(ids, options) {
+      const { delayMs, error, intent } = callOptions(options);
       const send = failureSender({ error }, client.options.errorDetails);
       const delaySeconds = secondsOf("delayMs", delayMs);
       const request = { ...messageOf(client, ids), delaySeconds, exact: true };
-      const call = asHolder(o);
+      const call = asHolder(options);
       const failure = failuresOf(client.lockd)?.preceding(-Infinity);
       const { metaEtag } = await send((lastError) =>
         sendNack({
@@ -92,11 +95,11 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       return { metaEtag };
     },
 
-    async extend(ids, o) {
-      const extendBySeconds = secondsOf("byMs", callOptions(o).byMs);
-      const progress = checkedProgress(client, ids, callOptions(o).progress);
+    async extend(ids, options) {
+      const extendBySeconds = secondsOf("byMs", callOptions(options).byMs);
+      const progress = checkedProgress(client, ids, callOptions(options).progress);
       const request = { ...messageOf(client, ids), extendBySeconds, exact: true, progress };
-      const result = await queues().extend(request, asHolder(o));
+      const result = await queues().extend(request, asHolder(options));
       if (result.droppedProgress) warnOfDroppedProgress(client, ids, result.droppedProgress);
       return { ...visibilityOf(result), metaEtag: result.metaEtag };
     },
@@ -104,39 +107,47 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 }
 
 function operatorCalls(client: ClientBase) {
-  const configure = async (queue: string, o: InNamespace | undefined, change: ConfigureRequest) => {
-    const request = { ...addressOf(client, queue, o), ...change };
-    await client.lockd.queues.configure(request, transportOptions(client, o));
+  const configure = async (
+    queue: string,
+    options: InNamespace | undefined,
+    change: ConfigureRequest,
+  ) => {
+    const request = { ...addressOf(client, queue, options), ...change };
+    await client.lockd.queues.configure(request, transportOptions(client, options));
   };
-  const cancel = (queue: string, o: InNamespace | undefined, choice: CancelRequest) =>
-    unknownIfAborted(transportOptions(client, o), (noted) =>
-      client.lockd.queues.cancel({ ...addressOf(client, queue, o), ...choice }, noted),
+  const cancel = (queue: string, options: InNamespace | undefined, choice: CancelRequest) =>
+    unknownIfAborted(transportOptions(client, options), (noted) =>
+      client.lockd.queues.cancel({ ...addressOf(client, queue, options), ...choice }, noted),
     );
   return {
-    pause: (queue, o) => configure(queue, o, { paused: true }),
-    resume: (queue, o) => configure(queue, o, { paused: false }),
-    setRate: (queue, rate, o) => configure(queue, o, { rate }),
-    setKeep: async (queue, keepMs, o) =>
-      configure(queue, o, { keepSeconds: secondsOrNone(keepMs, "setKeep: keepMs") }),
+    pause: (queue, options) => configure(queue, options, { paused: true }),
+    resume: (queue, options) => configure(queue, options, { paused: false }),
+    setRate: (queue, rate, options) => configure(queue, options, { rate }),
+    setKeep: async (queue, keepMs, options) =>
+      configure(queue, options, { keepSeconds: secondsOrNone(keepMs, "setKeep: keepMs") }),
 
-    async *peek(queue, o) {
-      const address = addressOf(client, queue, o);
+    async *peek(queue, options) {
+      const address = addressOf(client, queue, options);
       const read = (cursor?: string) =>
-        client.lockd.observation.messages({ ...address, cursor }, transportOptions(client, o));
+        client.lockd.observation.messages(
+          { ...address, cursor },
+          transportOptions(client, options),
+        );
       for await (const page of pagesOf(read)) yield* page.messages.map(results.queuedMessage);
     },
 
-    cancel: async (queue, messageId, o) => (await cancel(queue, o, { messageId })).state,
+    cancel: async (queue, messageId, options) =>
+      (await cancel(queue, options, { messageId })).state,
 
-    async cancelUnique(queue, unique, o) {
-      const { messageId = "", state, successorId } = await cancel(queue, o, { unique });
+    async cancelUnique(queue, unique, options) {
+      const { messageId = "", state, successorId } = await cancel(queue, options, { unique });
       return { messageId, state, ...withoutEmpty({ successorId }) };
     },
 
-    async retry(queue, choice, o) {
-      const request = { ...addressOf(client, queue, o), ...choice };
+    async retry(queue, choice, options) {
+      const request = { ...addressOf(client, queue, options), ...choice };
       const read = (cursor?: string) =>
-        unknownIfAborted(transportOptions(client, o), (noted) =>
+        unknownIfAborted(transportOptions(client, options), (noted) =>
           client.lockd.queues.retry({ ...request, cursor }, noted),
         );
       const retry = new BulkChange(queue, "messages");
@@ -144,11 +155,11 @@ function operatorCalls(client: ClientBase) {
       return retry.finish();
     },
 
-    async purgeMessages(queue, o) {
-      const { dryRun, finished } = callOptions(o);
-      const request = { ...addressOf(client, queue, o), dryRun, finished };
+    async purgeMessages(queue, options) {
+      const { dryRun, finished } = callOptions(options);
+      const request = { ...addressOf(client, queue, options), dryRun, finished };
       const read = (cursor?: string) =>
-        purgePage(client.lockd.queues, { ...request, cursor }, transportOptions(client, o));
+        purgePage(client.lockd.queues, { ...request, cursor }, transportOptions(client, options));
       const purge = new BulkChange(queue, "messages");
       for await (const page of pagesOf(read)) purge.add(page.purged, page);
       return purge.finish();
@@ -166,10 +177,10 @@ export function secondsOrNone(ms: number | "none", option: string): number {
 function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
   const { lockd } = client;
   type ShowOptions = Call<{ namespace?: string | undefined; finished?: boolean }>;
-  const show = async (queue: string, messageId: string, o?: ShowOptions) => {
-    const request = { ...addressOf(client, queue, o), messageId };
-    const call = transportOptions(client, o);
-    const shown = callOptions(o).finished
+  const show = async (queue: string, messageId: string, options?: ShowOptions) => {
+    const request = { ...addressOf(client, queue, options), messageId };
+    const call = transportOptions(client, options);
+    const shown = callOptions(options).finished
       ? await shownJob(lockd, request, call)
       : await shownMessage(lockd.observation, request, call);
     if ("state" in shown) return results.finishedJob(shown);
@@ -178,9 +189,9 @@ function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
   return {
     show: show as QueueAdmin["show"],
 
-    async wait<Result>(queue: string, messageId: string, o?: InNamespace) {
-      const request = { ...addressOf(client, queue, o), messageId };
-      const given = transportOptions(client, o);
+    async wait<Result>(queue: string, messageId: string, options?: InNamespace) {
+      const request = { ...addressOf(client, queue, options), messageId };
+      const given = transportOptions(client, options);
       const closing = new AbortController();
       const call = { ...given, signal: anySignal(given.signal, closing.signal) };
       const forget = client.atClose(async () => closing.abort(closedError()));
@@ -199,8 +210,8 @@ function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
   };
 }
 
-function addressOf(client: ClientBase, queue: string, o: InNamespace | undefined) {
-  const { namespace = client.namespace } = callOptions(o);
+function addressOf(client: ClientBase, queue: string, options: InNamespace | undefined) {
+  const { namespace = client.namespace } = callOptions(options);
   return { namespace, queue };
 }
 
@@ -214,11 +225,11 @@ function messageOf(client: ClientBase, ids: MessageIds): MessageIds & { namespac
 
 /** A call that changes dead letters step by step until there are no more. */
 function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["redrive"] {
-  return async (queue, choice, o) => {
-    const all = { ...addressOf(client, queue, o), ...choice };
+  return async (queue, choice, options) => {
+    const all = { ...addressOf(client, queue, options), ...choice };
     const letters = new BulkChange(queue, "letters");
     const change = (cursor: string | undefined) =>
-      client.lockd.queues[verb]({ ...all, cursor }, transportOptions(client, o));
+      client.lockd.queues[verb]({ ...all, cursor }, transportOptions(client, options));
     for await (const step of deadLetterSteps(change)) letters.add(step.changed, step);
     return letters.finish();
   };

@@ -173,7 +173,7 @@ export interface QueueMessage
    * Removes the message. `result` is any JSON value, and is kept if the queue keeps outcomes.
    * @throws MessageSettledError, LockdApiError when its lease is lost
    */
-  ack(o?: Call<{ result?: unknown }>): Promise<void>;
+  ack(options?: Call<{ result?: unknown }>): Promise<void>;
   /**
    * Reports a failure, which counts against `maxAttempts`; `error` is any JSON value. The message
    * is redelivered after `delayMs` (0: at once). Default: 10 s after the first failure, then four
@@ -181,11 +181,11 @@ export interface QueueMessage
    * attempts. An `Error` is stored with its stack and causes. If it is a `PermanentError`, the
    * message becomes a dead letter at once.
    */
-  nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void>;
+  nack(options?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void>;
   /** Puts the message back without counting a failure; redelivered at once by default. */
-  defer(o?: Call<{ delayMs?: number | undefined }>): Promise<void>;
+  defer(options?: Call<{ delayMs?: number | undefined }>): Promise<void>;
   /** Extends the lease. @returns its new expiry */
-  extend(o?: Call<ExtendOptions>): Promise<Date>;
+  extend(options?: Call<ExtendOptions>): Promise<Date>;
   /** Discards the rest of the payload; an unsettled message is nacked. */
   close(): Promise<void>;
 }

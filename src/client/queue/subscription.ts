@@ -38,24 +38,24 @@ export interface SubscriptionConfig {
 export function subscriptionConfig(
   client: QueueHost,
   queue: string,
-  o: SubscribeOptions & HandlerOptions & CallOptions,
+  options: SubscribeOptions & HandlerOptions & CallOptions,
 ): SubscriptionConfig {
-  const { signal, timeoutMs, correlationId, onCloseDelayMs, prefetch, withState = false } = o;
+  const { signal, timeoutMs, correlationId, onCloseDelayMs, prefetch, withState = false } = options;
   try {
     normalizeQueue(queue);
   } catch (error) {
     if (!(error instanceof LockdApiError)) throw error;
     throw new LockdConfigError("invalid_queue", error.detail);
   }
-  const { namespace = client.namespace } = o;
+  const { namespace = client.namespace } = options;
   checkedNamespace(namespace);
   // Validate now, not when the first message fails.
   secondsOf("onCloseDelayMs", onCloseDelayMs);
   if (prefetch !== undefined && !Number.isInteger(prefetch)) {
     throw new LockdConfigError("invalid_option", "prefetch must be a whole number");
   }
-  const request = { ...consumerFields(queue, o), namespace, pageSize: prefetch, withState };
-  const limitMs = timeLimit(o, "limitMs");
+  const request = { ...consumerFields(queue, options), namespace, pageSize: prefetch, withState };
+  const limitMs = timeLimit(options, "limitMs");
   return { request, call: { signal, timeoutMs, correlationId }, onCloseDelayMs, limitMs };
 }
 
@@ -114,7 +114,7 @@ export function messages(
 export async function handleAll(
   client: QueueHost,
   terms: SubscriptionConfig,
-  handler: (m: QueueMessage, signal: AbortSignal) => Promise<void>,
+  handler: (message: QueueMessage, signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const start = new Error("the subscription was started");
   Error.captureStackTrace(start, handleAll);
@@ -239,7 +239,9 @@ async function runHandler(
   } catch (thrown) {
     const error = inspectable(thrown);
     // A server's shutdown is no failure of the job.
-    const isDrained = [error, txSignal?.reason].some((one) => one instanceof ServerDrainingError);
+    const isDrained = [error, txSignal?.reason].some(
+      (reason) => reason instanceof ServerDrainingError,
+    );
     const isStopped = stopped.aborted || isDrained;
     outcome = { kind: isStopped ? "stopped" : "failed", error };
   }

@@ -25,13 +25,13 @@ function endpointOrder({ call, history, current }: RuleInput): readonly string[]
   if (endpoints.length === 1) return endpoints;
   const order = endpoints
     .map((endpoint) => ({ endpoint, position: shuffle ? current.random.fraction() : 0 }))
-    .sort((a, b) => a.position - b.position)
+    .sort((first, second) => first.position - second.position)
     .map(({ endpoint }) => endpoint);
   order.push(...order.splice(0, history.rotation % order.length));
   const preferred = order.indexOf(call.preferEndpoint ?? "");
   if (preferred > 0) order.unshift(...order.splice(preferred, 1));
   const rank = (endpoint: string) => endpointStatuses.indexOf(current.health.statusOf(endpoint));
-  return order.sort((a, b) => rank(a) - rank(b));
+  return order.sort((first, second) => rank(first) - rank(second));
 }
 
 /** True for failures of one server, where another may do better. */

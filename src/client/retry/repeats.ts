@@ -51,8 +51,9 @@ export function withOwnId({ dedupeKey }: EnqueueRequest, call: TransportCall): T
 }
 
 /**
- * Results that count as no duplicate only because of their correlation id. An earlier call may have
- * had the same id, so a commit must not demand that their message is part of its transaction.
+ * Results that the server reported as duplicates, and that the client took for its own first
+ * attempt only because the correlation ids matched. An earlier call may have used the same id, so a
+ * commit must not demand that their message is part of its transaction.
  */
 export const presumedOwn = new WeakSet<object>();
 

@@ -135,20 +135,23 @@ export class TransactionMessages {
     return this.#held.find((held) => !held.settled && held.attempts > held.failureAttempts + 1);
   }
 
-  dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<QueueMessage | null> {
-    return this.#take(queue, o, (options) => this.#client.dequeue(queue, options));
+  dequeue(queue: string, given?: Call<TransactionDequeue>): Promise<QueueMessage | null> {
+    return this.#take(queue, given, (options) => this.#client.dequeue(queue, options));
   }
 
-  dequeueWithState(queue: string, o?: Call<TransactionDequeue>): Promise<StatefulMessage | null> {
-    return this.#take(queue, o, (options) => this.#client.dequeueWithState(queue, options));
+  dequeueWithState(
+    queue: string,
+    given?: Call<TransactionDequeue>,
+  ): Promise<StatefulMessage | null> {
+    return this.#take(queue, given, (options) => this.#client.dequeueWithState(queue, options));
   }
 
   async enqueue(
     queue: string,
     payload: Payload,
-    o: Call<TransactionEnqueue> = {},
+    given: Call<TransactionEnqueue> = {},
   ): Promise<EnqueuedInTransaction> {
-    const options = this.#joining(o);
+    const options = this.#joining(given);
     const message = this.#context.admit
       ? copyOfMessage(this.#client, queue, payload, options)
       : ([payload, options] as const);
@@ -159,13 +162,13 @@ export class TransactionMessages {
   async enqueueMany(
     queue: string,
     given: readonly NewMessage[],
-    o: Call<TransactionEnqueue> = {},
+    givenOptions: Call<TransactionEnqueue> = {},
   ): Promise<EnqueuedInTransaction[]> {
     const { txnId, admit, unfinished } = this.#context;
-    const options = this.#joining(o);
+    const options = this.#joining(givenOptions);
     if (given.length === 0) return await this.#client.enqueueMany(queue, given, options);
     // A message with a dedupe key may be a duplicate, which takes no part.
-    const surelyNew = given.filter((one) => !one?.dedupeKey).length;
+    const surelyNew = given.filter((message) => !message?.dedupeKey).length;
     if (this.#staged.length + this.#held.length + surelyNew > txnParticipantsMax) {
       throw tooManyParticipants(txnId);
     }
@@ -189,9 +192,9 @@ export class TransactionMessages {
     });
   }
 
-  #joining(o: Call<TransactionEnqueue>) {
+  #joining(options: Call<TransactionEnqueue>) {
     const { txnId, admit, leaseLeftMs } = this.#context;
-    const provided = callOptions(o);
+    const provided = callOptions(options);
     const signal = anySignal(provided.signal, this.#context.signal);
     return { ...provided, txnId, txnLocal: admit === undefined, signal, leaseLeftMs };
   }

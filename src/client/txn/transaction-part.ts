@@ -96,19 +96,19 @@ export class TransactionPart implements TransactionCalls {
     return this.leases.find(({ keeper }) => keeper?.wasBlocked === true);
   }
 
-  readonly acquire: TransactionCalls["acquire"] = async (key, o) =>
-    await this.#take(this.#requestOf(key, o), callOptions(o));
+  readonly acquire: TransactionCalls["acquire"] = async (key, options) =>
+    await this.#take(this.#requestOf(key, options), callOptions(options));
 
-  readonly acquireAll: TransactionCalls["acquireAll"] = async (keys, o) => {
-    const requested = keys.map((key) => this.#requestOf(key, o));
+  readonly acquireAll: TransactionCalls["acquireAll"] = async (keys, options) => {
+    const requested = keys.map((key) => this.#requestOf(key, options));
     const byName = new Map(requested.map((request) => [lockOrderName(request), request]));
-    const sorted = [...byName].sort(([a], [b]) => (a < b ? -1 : 1));
+    const sorted = [...byName].sort(([first], [second]) => (first < second ? -1 : 1));
     const fresh: string[] = [];
     const found = new Map<string, TransactionKey>();
     try {
       for (const [name, request] of sorted) {
         if (!this.#taken.has(name)) fresh.push(name);
-        found.set(name, await this.#take(request, callOptions(o)));
+        found.set(name, await this.#take(request, callOptions(options)));
       }
     } catch (error) {
       await Promise.all(fresh.map((name) => this.#release(name)));
@@ -118,17 +118,17 @@ export class TransactionPart implements TransactionCalls {
     return requested.map((request) => found.get(lockOrderName(request))) as never;
   };
 
-  readonly dequeue: TransactionCalls["dequeue"] = async (queue, o) =>
-    await this.#openMessages("dequeue").dequeue(queue, o);
+  readonly dequeue: TransactionCalls["dequeue"] = async (queue, options) =>
+    await this.#openMessages("dequeue").dequeue(queue, options);
 
-  readonly dequeueWithState: TransactionCalls["dequeueWithState"] = async (queue, o) =>
-    await this.#openMessages("dequeue").dequeueWithState(queue, o);
+  readonly dequeueWithState: TransactionCalls["dequeueWithState"] = async (queue, options) =>
+    await this.#openMessages("dequeue").dequeueWithState(queue, options);
 
-  readonly enqueue: TransactionCalls["enqueue"] = async (queue, payload, o) =>
-    await this.#openMessages("enqueue").enqueue(queue, payload, o);
+  readonly enqueue: TransactionCalls["enqueue"] = async (queue, payload, options) =>
+    await this.#openMessages("enqueue").enqueue(queue, payload, options);
 
-  readonly enqueueMany: TransactionCalls["enqueueMany"] = async (queue, messages, o) =>
-    await this.#openMessages("enqueueMany").enqueueMany(queue, messages, o);
+  readonly enqueueMany: TransactionCalls["enqueueMany"] = async (queue, messages, options) =>
+    await this.#openMessages("enqueueMany").enqueueMany(queue, messages, options);
 
   /** True if something may be staged or delivered, so that the transaction needs a decision. */
   get isDirty(): boolean {
@@ -219,10 +219,13 @@ export class TransactionPart implements TransactionCalls {
   }
 
   /** The lease's options may stand beside the key, or in the options of the call. */
-  #requestOf(key: string | TransactionAcquire, o: Call<LeaseOptions> | undefined): KeyRequest {
+  #requestOf(
+    key: string | TransactionAcquire,
+    options: Call<LeaseOptions> | undefined,
+  ): KeyRequest {
     const named = typeof key === "string" ? { key } : key;
-    checkOptions("acquire", leaseOptions, { ...o, ...named });
-    const { namespace, owner, ttlMs, waitMs, ifNotExists, backoff } = callOptions(o);
+    checkOptions("acquire", leaseOptions, { ...options, ...named });
+    const { namespace, owner, ttlMs, waitMs, ifNotExists, backoff } = callOptions(options);
     const given: TransactionAcquire = { owner, ttlMs, waitMs, ifNotExists, backoff, ...named };
     const request = withoutNulls(given, leaseOptions);
     if (request.namespace === undefined)
@@ -238,8 +241,8 @@ export class TransactionPart implements TransactionCalls {
     const known = this.#taken.get(name);
     if (known !== undefined) return known;
     const alike = this.#spellings.get(keyName(request)) ?? [];
-    this.#spellings.set(keyName(request), [...alike.filter((one) => one !== name), name]);
-    const others = alike.flatMap((one) => this.#taken.get(one) ?? []);
+    this.#spellings.set(keyName(request), [...alike.filter((spelling) => spelling !== name), name]);
+    const others = alike.flatMap((spelling) => this.#taken.get(spelling) ?? []);
     const taking =
       others.length === 0
         ? this.#acquire(name, request, call)

@@ -42,9 +42,14 @@ export const txnSignatures = {
 /** `client.txn`: the calls on transactions that are known by their ids. */
 export function txnCalls(client: ClientBase): TxnApi {
   const transactions = () => client.lockd.transactions;
-  const decide = (state: string) => async (r: TxnDecision, o?: Call) => {
-    const request = { ...requestOf(r), state, txnLocal: r.txnLocal, clusterId: r.clusterId };
-    const call = client.callIn(request.txnId, o);
+  const decide = (state: string) => async (decision: TxnDecision, options?: Call) => {
+    const request = {
+      ...requestOf(decision),
+      state,
+      txnLocal: decision.txnLocal,
+      clusterId: decision.clusterId,
+    };
+    const call = client.callIn(request.txnId, options);
     const failures = state === "rollback" ? failuresOf(client.lockd) : undefined;
     const result = await givingBack(failures?.preceding(-Infinity), call, (limited) =>
       unknownIfAborted(limited, (noted) => decideById(client.lockd, request, noted)),
@@ -52,38 +57,41 @@ export function txnCalls(client: ClientBase): TxnApi {
     if (result.state !== "pending") {
       // The program knows the outcome, so it need not be told of it again.
       const sent = sentMessagesOf(client.options);
-      sent.forget(r.txnId);
-      sent.endHold(r.txnId);
+      sent.forget(decision.txnId);
+      sent.endHold(decision.txnId);
     }
-    const committed = result.state === "commit" && client.shared.sessionsByTxn.get(r.txnId);
+    const committed = result.state === "commit" && client.shared.sessionsByTxn.get(decision.txnId);
     for (const { lease } of committed || []) lease.warnOfDroppedAttachments?.();
     return result;
   };
-  const apply = (state: "commit" | "rollback") => async (r: TxnApplied, o?: Call) =>
-    await transactions().apply(state, requestOf(r), transportOptions(client, o));
+  const apply = (state: "commit" | "rollback") => async (request: TxnApplied, options?: Call) =>
+    await transactions().apply(state, requestOf(request), transportOptions(client, options));
   return {
     prepare: decide("pending"),
     commit: decide("commit"),
     rollback: decide("rollback"),
     applyCommit: apply("commit"),
     applyRollback: apply("rollback"),
-    replay: async (txnId, o) =>
-      await transactions().replay({ txnId: checkedId(txnId) }, transportOptions(client, o)),
-    resolve: async ({ txnId, state, force }, o) =>
+    replay: async (txnId, options) =>
+      await transactions().replay({ txnId: checkedId(txnId) }, transportOptions(client, options)),
+    resolve: async ({ txnId, state, force }, options) =>
       await transactions().resolve(
         { txnId: checkedId(txnId), state, force },
-        transportOptions(client, o),
+        transportOptions(client, options),
       ),
-    list: async (r = {}, o) => {
+    list: async (request = {}, options) => {
       const { damaged, cursor, ...page } = await transactions().list(
-        r,
-        transportOptions(client, o),
+        request,
+        transportOptions(client, options),
       );
       return { transactions: page.transactions.map(txnInfo), damaged, ...withoutEmpty({ cursor }) };
     },
-    explain: async (txnId, o) =>
+    explain: async (txnId, options) =>
       txnStory(
-        await transactions().explain({ txnId: checkedId(txnId) }, transportOptions(client, o)),
+        await transactions().explain(
+          { txnId: checkedId(txnId) },
+          transportOptions(client, options),
+        ),
       ),
   };
 }
@@ -96,7 +104,9 @@ function checkedId(txnId: string): string {
 function requestOf({ txnId, expiresAt, ...same }: TxnApplied): ApplyRequest {
   const { tcTerm, targetBackendHash } = same;
   const copies = copyOfTree(same.participants);
-  const participants = Array.isArray(copies) ? copies.map((one) => withoutNulls(one)) : copies;
+  const participants = Array.isArray(copies)
+    ? copies.map((participant) => withoutNulls(participant))
+    : copies;
   const expiresAtUnix = expiresAt && Math.ceil(expiresAt.getTime() / 1_000);
   return { txnId: checkedId(txnId), participants, expiresAtUnix, tcTerm, targetBackendHash };
 }

@@ -102,15 +102,15 @@ export interface TxnStory
 /** Transactions by their ids; most programs want `transaction`. */
 export interface TxnApi {
   /** Records participants. @throws LockdConfigError without id, LockdApiError */
-  prepare(r: TxnDecision, o?: Call): Promise<TxnResult>;
+  prepare(decision: TxnDecision, options?: Call): Promise<TxnResult>;
   /** Decides and applies. Check the `state` of the result: an earlier decision stands. */
-  commit(r: TxnDecision, o?: Call): Promise<TxnResult>;
-  rollback(r: TxnDecision, o?: Call): Promise<TxnResult>;
+  commit(decision: TxnDecision, options?: Call): Promise<TxnResult>;
+  rollback(decision: TxnDecision, options?: Call): Promise<TxnResult>;
   /** Applies a decision only to the store of the server that is asked. */
-  applyCommit(r: TxnApplied, o?: Call): Promise<TxnResult>;
-  applyRollback(r: TxnApplied, o?: Call): Promise<TxnResult>;
+  applyCommit(request: TxnApplied, options?: Call): Promise<TxnResult>;
+  applyRollback(request: TxnApplied, options?: Call): Promise<TxnResult>;
   /** Finishes a transaction that is decided or expired, and returns its state. */
-  replay(txnId: string, o?: Call): Promise<TxnResult>;
+  replay(txnId: string, options?: Call): Promise<TxnResult>;
   /**
    * Asks for the outcome of a distributed transaction, and applies it. If the voters cannot be
    * reached, `force` applies `state` on this island alone, whatever the others do; the result is
@@ -118,21 +118,21 @@ export interface TxnApi {
    * @throws txn_pending; tc_unavailable and txn_prepared unless forced
    */
   resolve(
-    r: { txnId: string; state: "commit" | "rollback"; force?: boolean | undefined },
-    o?: Call,
+    request: { txnId: string; state: "commit" | "rollback"; force?: boolean | undefined },
+    options?: Call,
   ): Promise<ResolveResult>;
   /** Recorded transactions in the order of their ids. */
   list(
-    r?: {
+    request?: {
       state?: TxnState | undefined;
       inDoubt?: boolean | undefined;
       cursor?: string | undefined;
       limit?: number | undefined;
     },
-    o?: Call,
+    options?: Call,
   ): Promise<TxnPage>;
   /** The state, participants and history of one transaction. */
-  explain(txnId: string, o?: Call): Promise<TxnStory>;
+  explain(txnId: string, options?: Call): Promise<TxnStory>;
 }
 
 /** Options of `client.transaction`. */
@@ -197,24 +197,24 @@ export interface TransactionCalls {
    * Acquires a key, or returns it if the transaction holds it already. To avoid deadlocks, acquire
    * keys in the same order everywhere, or use `acquireAll`.
    */
-  acquire(key: string | TransactionAcquire, o?: Call): Promise<TransactionKey>;
+  acquire(key: string | TransactionAcquire, options?: Call): Promise<TransactionKey>;
   /**
    * Acquires all of the keys or none, in sorted order so that transactions cannot deadlock. The
    * result is in the order of `keys`.
    */
   acquireAll<const Keys extends readonly (string | TransactionAcquire)[]>(
     keys: Keys,
-    o?: Call,
+    options?: Call,
   ): Promise<{ readonly [At in keyof Keys]: TransactionKey }>;
   /**
    * Takes a message, extended until the end; null when none came in time. A rollback gives it back
    * at once and counts no failure, so run jobs by a consumer with `transaction: true` instead.
    */
-  dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<TransactionMessage | null>;
+  dequeue(queue: string, options?: Call<TransactionDequeue>): Promise<TransactionMessage | null>;
   /** As `dequeue`, with the message's state, whose changes are part of the transaction. */
   dequeueWithState(
     queue: string,
-    o?: Call<TransactionDequeue>,
+    options?: Call<TransactionDequeue>,
   ): Promise<TransactionStatefulMessage | null>;
   /**
    * Sends a message that appears when the transaction commits. Servers that cannot hold it back
@@ -223,7 +223,7 @@ export interface TransactionCalls {
   enqueue(
     queue: string,
     payload: Payload,
-    o?: Call<TransactionEnqueue>,
+    options?: Call<TransactionEnqueue>,
   ): Promise<EnqueuedInTransaction>;
   /**
    * As `enqueue` for each message in order, but up to 250 in one write. A transaction has at most
@@ -234,6 +234,6 @@ export interface TransactionCalls {
   enqueueMany(
     queue: string,
     messages: readonly NewMessage[],
-    o?: Call<TransactionEnqueue>,
+    options?: Call<TransactionEnqueue>,
   ): Promise<EnqueuedInTransaction[]>;
 }

@@ -171,7 +171,9 @@ function errorOfFault(
 function reasonText(cause: unknown): string {
   if (cause instanceof AggregateError && cause.errors.length > 0) {
     // A machine without an IPv6 route always fails at that address, which explains nothing.
-    const tried = cause.errors.findLast((one) => !/ENETUNREACH|EADDRNOTAVAIL/.test(one?.code));
+    const tried = cause.errors.findLast(
+      (failure) => !/ENETUNREACH|EADDRNOTAVAIL/.test(failure?.code),
+    );
     return reasonText(tried ?? cause.errors.at(-1));
   }
   return cause instanceof Error && cause.message !== "" ? cause.message : "no reason given";

@@ -88,10 +88,12 @@ export class Connections {
     this.#dispatchers.delete(endpoint.url);
   }
 
-  #retire(one: WebSocketTransport | Promise<RequestDispatcher>): void {
-    const destroy = async () => (await one).destroy();
+  #retire(connection: WebSocketTransport | Promise<RequestDispatcher>): void {
+    const destroy = async () => (await connection).destroy();
     // Calls that have just chosen this connection must start first.
-    const closed = Promise.resolve(one).then((it) => nextTurn().then(() => it.close()));
+    const closed = Promise.resolve(connection).then((opened) =>
+      nextTurn().then(() => opened.close()),
+    );
     const forget = () => this.#retired.delete(destroy);
     this.#retired.set(destroy, closed.then(forget, forget));
   }

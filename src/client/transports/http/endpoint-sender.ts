@@ -84,7 +84,7 @@ export class EndpointSender {
   ): Promise<AttemptResult | undefined> {
     const { clock, owner, endpoints } = this.#options;
     const { signal, deadlineMs, call } = scope;
-    const endpoint = endpoints.find((one) => one.url === url) as Endpoint;
+    const endpoint = endpoints.find((candidate) => candidate.url === url) as Endpoint;
     const { collectBytesMax, mayStream } = outgoing;
     const mayBeReplaced = endpoints.length > 1 || owner !== undefined;
     const watch =

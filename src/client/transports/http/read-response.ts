@@ -142,7 +142,7 @@ function readField(json: Json, wire: string, field: Field<unknown>): unknown {
       if (field.accepts?.(value) === false) return fallback;
       return allowed === undefined ? value : oneOf(value as string, wire, field);
     case "strings": {
-      const texts = (value as string[]).filter((one) => allowed?.includes(one) ?? true);
+      const texts = (value as string[]).filter((text) => allowed?.includes(text) ?? true);
       return texts.length === 0 ? fallback : texts;
     }
     case "bytes":

@@ -47,17 +47,17 @@ export class IslandsCommit implements DistributedRun {
   }
 
   onNamed(name: string, run: OpenRun): TransactionCalls {
-    const part = (o: Call<object> | undefined): Promise<TransactionCalls> => {
-      const found = this.#byName.get(name) ?? this.#lookUp(name, run, o);
+    const part = (options: Call<object> | undefined): Promise<TransactionCalls> => {
+      const found = this.#byName.get(name) ?? this.#lookUp(name, run, options);
       this.#byName.set(name, found);
       found.catch(() => this.#byName.delete(name));
       return found;
     };
     const send = async <T>(
-      o: Call<object> | undefined,
+      options: Call<object> | undefined,
       to: (part: TransactionCalls) => Promise<T>,
     ) => {
-      const found = part(o);
+      const found = part(options);
       this.enqueueLookups.add(found);
       try {
         return await to(await found);
@@ -66,23 +66,24 @@ export class IslandsCommit implements DistributedRun {
       }
     };
     const calls: TransactionCalls = {
-      acquire: async (given, o) => {
+      acquire: async (given, options) => {
         const key = copyOfTree(given);
-        return await (await part(o)).acquire(key, o);
+        return await (await part(options)).acquire(key, options);
       },
-      acquireAll: async (given, o) => {
+      acquireAll: async (given, options) => {
         const keys = copyOfTree(given);
-        return await (await part(o)).acquireAll(keys, o);
+        return await (await part(options)).acquireAll(keys, options);
       },
-      dequeue: async (queue, o) => await (await part(o)).dequeue(queue, o),
-      dequeueWithState: async (queue, o) => await (await part(o)).dequeueWithState(queue, o),
-      enqueue: async (queue, payload, o) => {
-        const message = copyOfMessage(this.#client, queue, payload, callOptions(o));
-        return await send(o, (found) => found.enqueue(queue, ...message));
+      dequeue: async (queue, options) => await (await part(options)).dequeue(queue, options),
+      dequeueWithState: async (queue, options) =>
+        await (await part(options)).dequeueWithState(queue, options),
+      enqueue: async (queue, payload, options) => {
+        const message = copyOfMessage(this.#client, queue, payload, callOptions(options));
+        return await send(options, (found) => found.enqueue(queue, ...message));
       },
-      enqueueMany: async (queue, given, o) => {
-        const messages = copyOfMessages(this.#client, queue, given, callOptions(o));
-        return await send(o, (found) => found.enqueueMany(queue, ...messages));
+      enqueueMany: async (queue, given, options) => {
+        const messages = copyOfMessages(this.#client, queue, given, callOptions(options));
+        return await send(options, (found) => found.enqueueMany(queue, ...messages));
       },
     };
     return checkCalls(calls, transactionSignatures);
@@ -91,12 +92,12 @@ export class IslandsCommit implements DistributedRun {
   async #lookUp(
     name: string,
     run: OpenRun,
-    o: Call<object> | undefined,
+    given: Call<object> | undefined,
   ): Promise<TransactionCalls> {
     assert(this.#islands !== undefined, "only a client with endpoints is asked for names");
     run.assertOpen("on");
     const { signal, correlationId } = this.#options;
-    const options = { correlationId, ...callOptions(o) };
+    const options = { correlationId, ...callOptions(given) };
     const call = transportOptions(this.#client, {
       ...options,
       signal: anySignal(options.signal, signal),

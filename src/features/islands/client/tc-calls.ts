@@ -13,19 +13,22 @@ import type { ClientBase } from "../../../client/calls/client-base.ts";
  */
 export interface TcApi {
   /** The islands, voters and leader as the server sees them. */
-  islands(o?: Call): Promise<islands.IslandsStatus>;
+  islands(options?: Call): Promise<islands.IslandsStatus>;
   /** Names the voters: an odd number of islands and witnesses. Ask the leader. */
-  vote(r: islands.VotersRequest, o?: Call): Promise<islands.ConfigResult>;
-  leader(o?: Call): Promise<cluster.LeaderInfo>;
-  leaseAcquire(r: cluster.LeaderLeaseRequest, o?: Call): Promise<cluster.LeaderGrant>;
-  leaseRenew(r: cluster.LeaderRenewRequest, o?: Call): Promise<cluster.LeaderGrant>;
-  leaseRelease(r: cluster.LeaderReleaseRequest, o?: Call): Promise<{ released: true }>;
-  clusterAnnounce(r: { selfEndpoint: string }, o?: Call): Promise<cluster.AnnounceResult>;
-  clusterLeave(o?: Call): Promise<cluster.Members>;
-  clusterList(o?: Call): Promise<cluster.MemberList>;
-  rmRegister(r: ResourceManager, o?: Call): Promise<cluster.Backend>;
-  rmUnregister(r: ResourceManager, o?: Call): Promise<cluster.Backend>;
-  rmList(o?: Call): Promise<cluster.Registry>;
+  vote(request: islands.VotersRequest, options?: Call): Promise<islands.ConfigResult>;
+  leader(options?: Call): Promise<cluster.LeaderInfo>;
+  leaseAcquire(request: cluster.LeaderLeaseRequest, options?: Call): Promise<cluster.LeaderGrant>;
+  leaseRenew(request: cluster.LeaderRenewRequest, options?: Call): Promise<cluster.LeaderGrant>;
+  leaseRelease(request: cluster.LeaderReleaseRequest, options?: Call): Promise<{ released: true }>;
+  clusterAnnounce(
+    request: { selfEndpoint: string },
+    options?: Call,
+  ): Promise<cluster.AnnounceResult>;
+  clusterLeave(options?: Call): Promise<cluster.Members>;
+  clusterList(options?: Call): Promise<cluster.MemberList>;
+  rmRegister(manager: ResourceManager, options?: Call): Promise<cluster.Backend>;
+  rmUnregister(manager: ResourceManager, options?: Call): Promise<cluster.Backend>;
+  rmList(options?: Call): Promise<cluster.Registry>;
 }
 
 interface ResourceManager {
@@ -35,19 +38,24 @@ interface ResourceManager {
 
 export function tcCalls(client: ClientBase): TcApi {
   const { lockd } = client;
-  const call = (o: Call | undefined) => transportOptions(client, withoutNulls(o ?? undefined));
+  const call = (options: Call | undefined) =>
+    transportOptions(client, withoutNulls(options ?? undefined));
   return {
-    islands: async (o) => await lockd.islands.status({}, call(o)),
-    vote: async (r, o) => await lockd.islands.nameVoters(r, call(o)),
-    leader: async (o) => await lockd.cluster.leader({}, call(o)),
-    leaseAcquire: async (r, o) => await lockd.cluster.acquireLead(r, call(o)),
-    leaseRenew: async (r, o) => await lockd.cluster.renewLead(r, call(o)),
-    leaseRelease: async (r, o) => await lockd.cluster.releaseLead(r, call(o)),
-    clusterAnnounce: async (r, o) => await lockd.cluster.announce(r, call(o)),
-    clusterLeave: async (o) => await lockd.cluster.leave({}, call(o)),
-    clusterList: async (o) => await lockd.cluster.members({}, call(o)),
-    rmRegister: async (r, o) => await lockd.cluster.register(r, call(o)),
-    rmUnregister: async (r, o) => await lockd.cluster.unregister(r, call(o)),
-    rmList: async (o) => await lockd.cluster.registry({}, call(o)),
+    islands: async (options) => await lockd.islands.status({}, call(options)),
+    vote: async (request, options) => await lockd.islands.nameVoters(request, call(options)),
+    leader: async (options) => await lockd.cluster.leader({}, call(options)),
+    leaseAcquire: async (request, options) =>
+      await lockd.cluster.acquireLead(request, call(options)),
+    leaseRenew: async (request, options) => await lockd.cluster.renewLead(request, call(options)),
+    leaseRelease: async (request, options) =>
+      await lockd.cluster.releaseLead(request, call(options)),
+    clusterAnnounce: async (request, options) =>
+      await lockd.cluster.announce(request, call(options)),
+    clusterLeave: async (options) => await lockd.cluster.leave({}, call(options)),
+    clusterList: async (options) => await lockd.cluster.members({}, call(options)),
+    rmRegister: async (request, options) => await lockd.cluster.register(request, call(options)),
+    rmUnregister: async (request, options) =>
+      await lockd.cluster.unregister(request, call(options)),
+    rmList: async (options) => await lockd.cluster.registry({}, call(options)),
   };
 }

@@ -71,47 +71,53 @@ export const querySignatures = {
 } as const satisfies Signatures<QueryMethods>;
 
 export class QueryCalls extends QueueCalls implements QueryMethods {
-  query(r: QueryRequest & { return: "documents" }, o?: Call): Promise<DocumentRows>;
-  query(r?: QueryRequest & { return?: "keys" | undefined }, o?: Call): Promise<KeysResult>;
-  async query(r: QueryWithReturn = {}, o?: Call): Promise<DocumentRows | KeysResult> {
+  query(request: QueryRequest & { return: "documents" }, options?: Call): Promise<DocumentRows>;
+  query(
+    request?: QueryRequest & { return?: "keys" | undefined },
+    options?: Call,
+  ): Promise<KeysResult>;
+  async query(given: QueryWithReturn = {}, options?: Call): Promise<DocumentRows | KeysResult> {
     const { queries } = this.lockd;
-    const call = transportOptions(this, o);
-    const request = this.#request(r);
-    if (r.return !== "documents") return keysResult(await queries.keys(request, call));
+    const call = transportOptions(this, options);
+    const request = this.#request(given);
+    if (given.return !== "documents") return keysResult(await queries.keys(request, call));
     const documents = await queries.documents(request, call);
     return new DocumentRowStream(documents, request.namespace ?? "", this.options);
   }
 
   async *queryAll(
-    r: QueryRequest & { pageSize?: number | undefined },
-    o?: Call,
+    given: QueryRequest & { pageSize?: number | undefined },
+    options?: Call,
   ): AsyncGenerator<string> {
-    const { pageSize = queryAllPageDefault, ...rest } = r;
+    const { pageSize = queryAllPageDefault, ...rest } = given;
     const request = this.#request({ ...rest, limit: pageSize });
     const read = (cursor = request.cursor) =>
-      this.lockd.queries.keys({ ...request, cursor }, transportOptions(this, o));
+      this.lockd.queries.keys({ ...request, cursor }, transportOptions(this, options));
     for await (const page of pagesOf(read)) yield* page.keys;
   }
 
-  readonly flushIndex: QueryMethods["flushIndex"] = async (namespace = this.namespace, o) => {
-    const { mode = "async" } = callOptions(o);
+  readonly flushIndex: QueryMethods["flushIndex"] = async (namespace = this.namespace, options) => {
+    const { mode = "async" } = callOptions(options);
     const result = await this.lockd.queries.flushIndex(
       { namespace, mode },
-      transportOptions(this, o),
+      transportOptions(this, options),
     );
     const { indexSeq, flushId, ...rest } = result;
     return { ...rest, ...withoutEmpty({ indexSeq, flushId }) };
   };
 
-  readonly getNamespaceConfig: QueryMethods["getNamespaceConfig"] = async (ns, o) => {
-    const namespace = ns ?? this.namespace;
-    const call = transportOptions(this, o);
+  readonly getNamespaceConfig: QueryMethods["getNamespaceConfig"] = async (given, options) => {
+    const namespace = given ?? this.namespace;
+    const call = transportOptions(this, options);
     return configState(await this.lockd.queries.namespaceConfig({ namespace }, call));
   };
 
-  readonly updateNamespaceConfig: QueryMethods["updateNamespaceConfig"] = async (config, o) => {
+  readonly updateNamespaceConfig: QueryMethods["updateNamespaceConfig"] = async (
+    config,
+    options,
+  ) => {
     const { preferredEngine, fallbackEngine, keys, retentionMs } = config;
-    const { namespace = this.namespace, ifMatch } = callOptions(o);
+    const { namespace = this.namespace, ifMatch } = callOptions(options);
     const hasEngine = (preferredEngine ?? fallbackEngine) !== undefined;
     const needsQuery = hasEngine || (keys ?? retentionMs) === undefined;
     const query = needsQuery ? { preferredEngine, fallbackEngine } : undefined;
@@ -120,16 +126,25 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
         ? undefined
         : secondsOrNone(retentionMs, "updateNamespaceConfig: retentionMs");
     const request = { namespace, query, keys, retentionSeconds, ifMatch };
-    const call = transportOptions(this, o);
+    const call = transportOptions(this, options);
     return configState(await this.lockd.queries.setNamespaceConfig(request, call));
   };
 
-  #request(r: QueryRequest): ProtocolRequest {
-    const { lql, selector, namespace = this.namespace, limit, cursor, engine, refresh, fields } = r;
+  #request(request: QueryRequest): ProtocolRequest {
+    const {
+      lql,
+      selector,
+      namespace = this.namespace,
+      limit,
+      cursor,
+      engine,
+      refresh,
+      fields,
+    } = request;
     if (lql !== undefined && selector !== undefined) {
       throw new LockdConfigError("invalid_option", "give lql or selector, not both");
     }
-    if ((lql ?? selector) === undefined && isSelector(r)) {
+    if ((lql ?? selector) === undefined && isSelector(request)) {
       const problem = "a condition outside the option selector would find every key";
       throw failure("invalid_selector", `${problem}; write { selector: ${selectorExample} }`);
     }
@@ -215,11 +230,12 @@ class DocumentRowStream implements DocumentRows {
   }
 
   /** A program may keep only a row. Its stream refers to these rows, so that they stay open. */
-  #bodyOf(doc: BodyOut): ReadOnceBody {
-    if (doc instanceof Uint8Array) return new ReadOnceBody(doc, doc.length, this.#reader);
+  #bodyOf(document: BodyOut): ReadOnceBody {
+    if (document instanceof Uint8Array)
+      return new ReadOnceBody(document, document.length, this.#reader);
     const stream = {
-      [Symbol.asyncIterator]: () => doc[Symbol.asyncIterator](),
-      close: () => doc.close(),
+      [Symbol.asyncIterator]: () => document[Symbol.asyncIterator](),
+      close: () => document.close(),
       rows: this,
     };
     return new ReadOnceBody(stream, -1, this.#reader);

@@ -90,19 +90,25 @@ export interface NamespaceConfigState {
 
 /** The client's methods that query states and configure how a namespace is searched. */
 export interface QueryMethods {
-  query(r: QueryRequest & { return: "documents" }, o?: Call): Promise<DocumentRows>;
+  query(request: QueryRequest & { return: "documents" }, options?: Call): Promise<DocumentRows>;
   /** @throws LqlSyntaxError without a request when the text does not parse */
-  query(r?: QueryRequest & { return?: "keys" | undefined }, o?: Call): Promise<KeysResult>;
+  query(
+    request?: QueryRequest & { return?: "keys" | undefined },
+    options?: Call,
+  ): Promise<KeysResult>;
   /** All keys, page after page. */
-  queryAll(r: QueryRequest & { pageSize?: number | undefined }, o?: Call): AsyncIterable<string>;
+  queryAll(
+    request: QueryRequest & { pageSize?: number | undefined },
+    options?: Call,
+  ): AsyncIterable<string>;
   flushIndex(
-    ns?: string,
-    o?: Call<{ mode?: "async" | "wait" | undefined }>,
+    namespace?: string,
+    options?: Call<{ mode?: "async" | "wait" | undefined }>,
   ): Promise<IndexFlushResult>;
-  getNamespaceConfig(ns?: string, o?: Call): Promise<NamespaceConfigState>;
+  getNamespaceConfig(namespace?: string, options?: Call): Promise<NamespaceConfigState>;
   /** @throws ConflictError when `ifMatch` is not the current etag */
   updateNamespaceConfig(
-    c: Partial<NamespaceConfig>,
-    o?: Call<{ namespace?: string | undefined; ifMatch?: string | undefined }>,
+    config: Partial<NamespaceConfig>,
+    options?: Call<{ namespace?: string | undefined; ifMatch?: string | undefined }>,
   ): Promise<NamespaceConfigState>;
 }

@@ -90,21 +90,21 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
     checkCalls<Database<Handle>>(this, databaseSignatures);
   }
 
-  readonly enqueue: Database<Handle>["enqueue"] = async (db, queue, payload, o) => {
+  readonly enqueue: Database<Handle>["enqueue"] = async (db, queue, payload, options) => {
     const { client, forwarder } = this;
     if (this.recovery.isClosed || client.shared.isOver)
       throw invalidOption("this database was closed");
     if (forwarder === undefined) throw invalidOption("enqueue needs a database of lockd.postgres");
-    const { namespace = client.namespace, correlationId = client.correlationId } = o ?? {};
-    const row = rowOf(queue, payload, { ...o, namespace, correlationId }, client);
+    const { namespace = client.namespace, correlationId = client.correlationId } = options ?? {};
+    const row = rowOf(queue, payload, { ...options, namespace, correlationId }, client);
     await forwarder.write(db, row instanceof Promise ? await row : row);
   };
 
-  readonly transaction: Database<Handle>["transaction"] = (work, o) =>
+  readonly transaction: Database<Handle>["transaction"] = (work, given) =>
     runTransaction(
       this.client,
       work,
-      o,
+      given,
       (options: RunOptions) => new RunningDatabaseTransaction(this, options),
     );
 

@@ -26,7 +26,7 @@ export interface EventOptions {
 /** What `client.observation` offers: a snapshot of the store, and a stream of its changes. */
 export interface ObservationApi {
   /** A snapshot of bounded size; covers all namespaces unless some are named. */
-  overview(r?: OverviewRequest, o?: Call): Promise<Overview>;
+  overview(request?: OverviewRequest, options?: Call): Promise<Overview>;
   /**
    * Streams events from now on, after the event `after`, or from `fromVersion` on. A broken stream
    * resumes on any available server, and no version of a key is reported twice. With `key` or
@@ -37,8 +37,8 @@ export interface ObservationApi {
    * @throws LockdApiError or LockdTransportError if the first stream cannot be opened
    */
   events(
-    r?: Omit<ChangesRequest, "slotWaiter">,
-    o?: Call<EventOptions>,
+    request?: Omit<ChangesRequest, "slotWaiter">,
+    options?: Call<EventOptions>,
   ): AsyncIterable<ChangeEvent>;
 }
 
