@@ -23,7 +23,8 @@ export function parseDecimal(
     if (Number.isInteger(raw)) return raw;
     throw failure(code, `${what} must be an integer, not ${raw}`);
   }
-  const text = raw.trim();
+  // Without a server, the bigint of an untyped program arrives as it is.
+  const text = String(raw).trim();
   if (text === "") return undefined;
   if (decimalPattern.test(text)) {
     const value = Number(text);

@@ -11,6 +11,8 @@ interface KindCheck {
   readonly expected: string;
   /** May throw the same error that a server would return. */
   readonly is: (value: unknown) => boolean;
+  /** True if this wrong option gets only a warning. By default, if JavaScript would coerce it. */
+  readonly onlyWarns?: (value: unknown) => boolean;
 }
 
 /** Validates a key, queue or namespace. A blank one passes, because it may stand for a default. */
@@ -49,6 +51,21 @@ const kindChecks = {
   payload: {
     expected: "a string, bytes, a stream, an array or a plain object (not an instance of a class)",
     is: (value) => isBody(value) || isJsonPayload(value),
+  },
+  dedupeKey: { expected: "a string or false", is: isDedupeKey },
+  decimal: { expected: "a whole number", is: isDecimal },
+  texts: { expected: "a string or an array of strings", is: isTexts, onlyWarns: () => false },
+  attributes: {
+    expected: "a plain object (Object.fromEntries makes one of a Map)",
+    is: survivesJson,
+    // With a Map or a promise the job arrives, although without its attributes.
+    onlyWarns: (value) => value instanceof Promise || (isObject(value) && Symbol.iterator in value),
+  },
+  // A program may have run for long with a wrong logger, because lockd rarely logs.
+  logger: {
+    expected: "an object with the methods debug and warn",
+    is: canWarn,
+    onlyWarns: () => true,
   },
   key: nameCheck(checkKey),
   queue: nameCheck(normalizeQueue),
@@ -95,7 +112,7 @@ export function checkArguments(method: string, parameters: Signature, args: unkn
       args.length = 1;
       return;
     }
-    const usage = `${method}(${parameters.map(([each]) => each).join(", ")})`;
+    const usage = `${method}(${parameters.map(([parameter]) => parameter).join(", ")})`;
     throw mismatch(usage, name.replace("?", ""), kind, value);
   }
 }
@@ -120,7 +137,7 @@ export function checkOptions(
       // The library adds this option to its own calls, and a search for a misspelling is slow.
       if (name !== "leaseLeftMs") checkUnknownOption(method, name, { options, values }, call);
     } else if (typeof kind === "string" ? !kindChecks[kind].is(value) : !isObject(value)) {
-      throwOrWarn(mismatch(method, name, kind, value), call, isCoercible(kind, value));
+      throwOrWarn(mismatch(method, name, kind, value), call, getsOnlyWarning(kind, value));
     } else if (typeof kind !== "string") {
       checkOptions(`${method}: ${name}`, kind, value as Fields, { isStrict: !!call.isStrict });
     }
@@ -147,11 +164,11 @@ function checkUnknownOption(
   call: CallContext,
 ): void {
   const known = Object.keys(options);
-  if (suggestOptions(name, known).some((one) => values[one] !== undefined)) {
+  if (suggestOptions(name, known).some((suggestion) => values[suggestion] !== undefined)) {
     if (misplacedOptionAdvice(name, call) === undefined) return;
   }
   const { added = [], byName = {}, otherwise } = adviceForCall(known) ?? {};
-  const released = Object.entries(options).filter(([one]) => !added.includes(one));
+  const released = Object.entries(options).filter(([option]) => !added.includes(option));
   const refusal =
     misplacedOptionAdvice(name, call) ?? spellingAdvice(name, Object.fromEntries(released), values);
   const advice =
@@ -164,6 +181,11 @@ function checkUnknownOption(
   const error = invalidOption(`${method}: unknown option "${shown(name)}"; ${advice}`);
   if (refusal === undefined) throwOrWarn(error, {}, true);
   else throwOrWarn(error, call, commonNames.has(name));
+}
+
+function getsOnlyWarning(kind: Kind, value: unknown): boolean {
+  const check: KindCheck | undefined = typeof kind === "string" ? kindChecks[kind] : undefined;
+  return check?.onlyWarns?.(value) ?? isCoercible(kind, value);
 }
 
 /**
@@ -197,7 +219,7 @@ function misplacedOptionAdvice(
 function spellingAdvice(name: string, options: Options, values: Fields): string | undefined {
   const names = suggestOptions(name, Object.keys(options));
   if (names.length > 0) {
-    if (names.some((one) => values[one] !== undefined)) return undefined;
+    if (names.some((suggestion) => values[suggestion] !== undefined)) return undefined;
     const unit = names[0]?.endsWith("Ms") ? " (milliseconds)" : "";
     return `did you mean ${names.join(" or ")}${unit}?`;
   }
@@ -209,7 +231,11 @@ function spellingAdvice(name: string, options: Options, values: Fields): string 
 
 export function mismatch(where: string, name: string, kind: Kind, value: unknown): Error {
   const expected = typeof kind === "string" ? kindChecks[kind].expected : "an object";
-  return invalidOption(`${where}: ${name} must be ${expected}, not ${describeValue(value)}`);
+  const given =
+    kind === "texts" && Array.isArray(value)
+      ? `an array with ${describeValue(value.find((item) => typeof item !== "string"))}`
+      : describeValue(value);
+  return invalidOption(`${where}: ${name} must be ${expected}, not ${given}`);
 }
 
 export function invalidOption(message: string): LockdConfigError {
@@ -237,6 +263,46 @@ function isBody(value: unknown): boolean {
   if (typeof value === "string" || typeof value === "function" || value === null) return true;
   if (ArrayBuffer.isView(value) || value instanceof Blob) return true;
   return isObject(value) && Symbol.asyncIterator in value;
+}
+
+/** An object passes if JSON makes a string of it, as of a Date or a database's object id. */
+function isDedupeKey(value: unknown): boolean {
+  if (typeof value === "string" || value === false) return true;
+  return isObject(value) && (orUndefined(() => JSON.stringify(value)) ?? "").startsWith('"');
+}
+
+/**
+ * The engine checks numbers and strings. Another value passes if it prints as digits, as the bigint
+ * or the decimal of a database's driver does.
+ */
+function isDecimal(value: unknown): boolean {
+  if (typeof value === "number" || typeof value === "string") return true;
+  return /^-?\d+$/.test(orUndefined(() => String(value)) ?? "");
+}
+
+function isTexts(value: unknown): boolean {
+  if (!Array.isArray(value)) return typeof value === "string";
+  return value.every((text) => typeof text === "string");
+}
+
+/**
+ * False for attributes that would be dropped on their way, or could not be sent. The engine refuses
+ * the other values that are no object.
+ */
+function survivesJson(value: unknown): boolean {
+  if (!isObject(value)) {
+    const isScalar = typeof value === "string" || typeof value === "boolean";
+    return isScalar || Number.isFinite(value) || Array.isArray(value);
+  }
+  if (typeof value.toJSON === "function") return isObject(value.toJSON());
+  if (!(Symbol.iterator in value) || Object.keys(value).length > 0) return true;
+  // JSON has none of the entries of a Map, or of Headers.
+  const [entry] = value as Iterable<unknown>;
+  return entry === undefined;
+}
+
+export function canWarn(logger: unknown): boolean {
+  return typeof Object(logger).warn === "function";
 }
 
 /** True for an array or a plain object, also one from another realm, as under Jest. */

@@ -45,10 +45,10 @@ function hasMembers(value: object): boolean {
 
 /** A deep copy of arrays and plain objects, with the same leaves. A circular value stays. */
 export function copyOfTree<Value>(value: Value): Value {
-  const copy = (one: unknown): unknown => {
-    if (Array.isArray(one)) return one.map(copy);
-    if (!isObject(one) || !isJsonPayload(one)) return one;
-    return Object.fromEntries(Object.entries(one).map(([name, child]) => [name, copy(child)]));
+  const copy = (node: unknown): unknown => {
+    if (Array.isArray(node)) return node.map(copy);
+    if (!isObject(node) || !isJsonPayload(node)) return node;
+    return Object.fromEntries(Object.entries(node).map(([name, child]) => [name, copy(child)]));
   };
   return (orUndefined(() => copy(value)) ?? value) as Value;
 }
@@ -58,6 +58,12 @@ export function copyOfJson<Value>(value: Value): Value {
   if (typeof value !== "object" || value === null || value instanceof JsonText) return value;
   const copy: unknown = orUndefined(() => JSON.parse(JSON.stringify(value)));
   return typeof copy === "object" && copy !== null ? (copy as Value) : value;
+}
+
+/** A dedupe key as a server receives it: an object, such as a Date, becomes its JSON string. */
+export function copyOfDedupeKey(key: string | false | undefined): string | undefined {
+  if (key === false) return undefined;
+  return isObject(key) ? JSON.parse(JSON.stringify(key)) : key;
 }
 
 /** A copy of bytes. Any other body is immutable, or is read while it is sent. */

@@ -34,9 +34,12 @@ import type {
 } from "./lease-types.ts";
 import { releaseLease } from "./release.ts";
 
-const casOptions = { ifEtag: "text", ifVersion: "any", ...call } as const;
+const casOptions = { ifEtag: "text", ifVersion: "decimal", ...call } as const;
 const change = { ...casOptions, queryHidden: "flag" } as const;
-const update = ["options?", { ...change, expectedSha256: "text", expectedBytes: "any" }] as const;
+const update = [
+  "options?",
+  { ...change, expectedSha256: "text", expectedBytes: "decimal" },
+] as const;
 const local = { ...change, baseDir: "text", openFile: "function", useFetchedCas: "flag" } as const;
 const updateParameters = [["body", "body"], update] as const;
 const saveParameters = [["value", "any"], update] as const;
@@ -53,11 +56,11 @@ const stateSignatures = {
   save: saveParameters,
   saveAndRelease: saveParameters,
   mutate: [
-    ["lql", "any"],
+    ["lql", "texts"],
     ["options?", change],
   ],
   mutateLocal: [
-    ["lql", "any"],
+    ["lql", "texts"],
     ["options?", local],
   ],
   updateMetadata: [
@@ -79,10 +82,10 @@ export class StateCalls implements StateAccess {
     this.lease = lease;
   }
 
-  get(o?: Call): Promise<StateSnapshot> {
+  get(options?: Call): Promise<StateSnapshot> {
     const { lease } = this;
     return lease.whileOpen("get", async () => {
-      const call = lease.transportOptions(o);
+      const call = lease.transportOptions(options);
       const granted = call.signal?.aborted === true ? undefined : lease.takeGrantedState();
       const state = granted ?? (await lease.lockd.get(lease.address(), call));
       lease.sawToken(state.fencingToken);
@@ -91,33 +94,33 @@ export class StateCalls implements StateAccess {
     });
   }
 
-  async getBytes(o?: Call): Promise<Uint8Array | null> {
-    const state = await this.get(o);
+  async getBytes(options?: Call): Promise<Uint8Array | null> {
+    const state = await this.get(options);
     return state.exists ? await state.bytes() : null;
   }
 
-  async load<T = unknown>(o?: Call): Promise<T> {
-    return await documentOf<T>(await this.get(o), this.lease.info.key);
+  async load<T = unknown>(options?: Call): Promise<T> {
+    return await documentOf<T>(await this.get(options), this.lease.info.key);
   }
 
-  async loadOr<T>(fallback: T, o?: Call): Promise<T> {
-    const state = await this.get(o);
+  async loadOr<T>(fallback: T, options?: Call): Promise<T> {
+    const state = await this.get(options);
     return state.exists ? await state.json<T>() : fallback;
   }
 
-  async update(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await withReplayableBody(body, o, (replayable) => this.#send(replayable, o));
+  async update(body: BodyInput, options?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await withReplayableBody(body, options, (replayable) => this.#send(replayable, options));
   }
 
-  updateBytes(body: BodyIn, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return this.#send(copyOfBody(body), o);
+  updateBytes(body: BodyIn, options?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#send(copyOfBody(body), options);
   }
 
-  #send(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
+  #send(body: BodyIn, options: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
-    return lease.change("update", o, async () => {
-      const request = this.#request(o);
-      const call = lease.transportOptions(o);
+    return lease.change("update", options, async () => {
+      const request = this.#request(options);
+      const call = lease.transportOptions(options);
       try {
         return recordStaged(lease, await lease.lockd.update(request, body, call));
       } catch (error) {
@@ -147,20 +150,22 @@ export class StateCalls implements StateAccess {
     return { ...recovered, metadata: {}, fencingToken: lease.fencingToken, released: false };
   }
 
-  async updateStream(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await this.#send(await oneShotBody(body), o);
+  async updateStream(body: BodyInput, options?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await this.#send(await oneShotBody(body), options);
   }
 
-  save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return this.#send(this.#jsonOf(value), o);
+  save(value: unknown, options?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#send(this.#jsonOf(value), options);
   }
 
-  async updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await withReplayableBody(body, o, (replayable) => this.#sendAndRelease(replayable, o));
+  async updateAndRelease(body: BodyInput, options?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await withReplayableBody(body, options, (replayable) =>
+      this.#sendAndRelease(replayable, options),
+    );
   }
 
-  saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return this.#sendAndRelease(this.#jsonOf(value), o);
+  saveAndRelease(value: unknown, options?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#sendAndRelease(this.#jsonOf(value), options);
   }
 
   #jsonOf(value: unknown): Uint8Array {
@@ -168,15 +173,18 @@ export class StateCalls implements StateAccess {
     return jsonBody(value, { options, namespace: info.namespace });
   }
 
-  async mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult> {
+  async mutate(
+    lql: string | readonly string[],
+    options?: Call<MutateOptions>,
+  ): Promise<UpdateResult> {
     const { lease } = this;
     const { expressions: mutations, mistakes } = mutatorOf(lease).expressions(lql);
-    return await lease.change("mutate", o, async () => {
-      const { queryHidden, ...cas } = callOptions(o);
+    return await lease.change("mutate", options, async () => {
+      const { queryHidden, ...cas } = callOptions(options);
       const request = { ...lease.address(), ...conditions(cas, lease), mutations, queryHidden };
       const staged = recordStaged(
         lease,
-        await lease.lockd.mutate(request, lease.transportOptions(o)),
+        await lease.lockd.mutate(request, lease.transportOptions(options)),
       );
       warnOfMistakes(lease.options, mistakes);
       return staged;
@@ -185,12 +193,12 @@ export class StateCalls implements StateAccess {
 
   async mutateLocal(
     lql: string | readonly string[],
-    o?: Call<MutateLocalOptions>,
+    options?: Call<MutateLocalOptions>,
   ): Promise<UpdateResult> {
     const { lease } = this;
-    const { baseDir, openFile, useFetchedCas = true, queryHidden, ...cas } = callOptions(o);
+    const { baseDir, openFile, useFetchedCas = true, queryHidden, ...cas } = callOptions(options);
     const { mutate, mistakes } = mutatorOf(lease).local(lql, { baseDir, openFile });
-    return await lease.change("mutate", o, async () => {
+    return await lease.change("mutate", options, async () => {
       const target = {
         lease: lease.address(),
         queryHidden,
@@ -202,7 +210,7 @@ export class StateCalls implements StateAccess {
       };
       const staged = recordStaged(
         lease,
-        await mutate(lease.lockd, target, lease.transportOptions(o)),
+        await mutate(lease.lockd, target, lease.transportOptions(options)),
       );
       warnOfMistakes(lease.options, mistakes);
       return staged;
@@ -210,17 +218,17 @@ export class StateCalls implements StateAccess {
   }
 
   updateMetadata(
-    m: { queryHidden: boolean },
-    o?: Call<{ ifVersion?: number | null | undefined }>,
+    metadata: { queryHidden: boolean },
+    options?: Call<{ ifVersion?: number | null | undefined }>,
   ): Promise<{ version: number; queryHidden?: boolean }> {
     const { lease } = this;
-    return lease.change("metadata", o, async () => {
-      if (typeof m.queryHidden !== "boolean") {
+    return lease.change("metadata", options, async () => {
+      if (typeof metadata.queryHidden !== "boolean") {
         throw new LockdConfigError("invalid_option", "set queryHidden to true or false");
       }
-      const { ifVersion } = conditions(callOptions(o), lease);
-      const request = { ...lease.address(), ...m, ifVersion };
-      const result = await lease.lockd.updateMetadata(request, lease.transportOptions(o));
+      const { ifVersion } = conditions(callOptions(options), lease);
+      const request = { ...lease.address(), ...metadata, ifVersion };
+      const result = await lease.lockd.updateMetadata(request, lease.transportOptions(options));
       lease.sawToken(result.fencingToken);
       lease.dirty = true;
       lease.confirmedChanges += 1;
@@ -229,11 +237,11 @@ export class StateCalls implements StateAccess {
     });
   }
 
-  remove(o?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }> {
+  remove(options?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }> {
     const { lease } = this;
-    return lease.change("remove", o, async () => {
-      const request = { ...lease.address(), ...conditions(callOptions(o), lease) };
-      const result = await lease.lockd.remove(request, lease.transportOptions(o));
+    return lease.change("remove", options, async () => {
+      const request = { ...lease.address(), ...conditions(callOptions(options), lease) };
+      const result = await lease.lockd.remove(request, lease.transportOptions(options));
       const { removed, newVersion } = result;
       lease.sawToken(result.fencingToken);
       const removedState = { version: newVersion > 0 ? newVersion : lease.version, etag: "" };
@@ -247,10 +255,10 @@ export class StateCalls implements StateAccess {
    * Updates and commits in one durable write if the server supports that, and otherwise in two
    * calls. The combined call is safe to retry, because the engine remembers a key's last commit.
    */
-  #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
+  #sendAndRelease(body: BodyIn, options: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
     const commit = async (call: TransportCall): Promise<UpdateResult> => {
-      const request = this.#request(o, "commit");
+      const request = this.#request(options, "commit");
       try {
         const result = await lease.lockd.update(request, body, call);
         const response = recordStaged(lease, result);
@@ -267,18 +275,19 @@ export class StateCalls implements StateAccess {
         throw lease.commitUnknown ? asUnknown(error) : error;
       }
     };
-    const committing = unknownIfAborted(lease.transportOptions(o), (call) => {
+    const committing = unknownIfAborted(lease.transportOptions(options), (call) => {
       // An earlier commit that had no response keeps the outcome open.
-      const own = (): TransportCall => (lease.commitUnknown ? lease.transportOptions(o) : call);
-      return lease.change("update", o, () => commit(own()));
+      const own = (): TransportCall =>
+        lease.commitUnknown ? lease.transportOptions(options) : call;
+      return lease.change("update", options, () => commit(own()));
     });
     // The upload may be long, so renewals go on during it. After a failure they stop.
     lease.committing = committing.catch(() => lease.over || lease.keeper?.letEnd());
     return committing;
   }
 
-  #request(o: Call<UpdateOptions> | undefined, release?: "commit"): UpdateRequest {
-    const options = callOptions(o);
+  #request(given: Call<UpdateOptions> | undefined, release?: "commit"): UpdateRequest {
+    const options = callOptions(given);
     const { expectedSha256, expectedBytes, queryHidden } = options;
     const { ifVersion, ifStateEtag } = conditions(options, this.lease);
     const { namespace, key, leaseId, txnId, fencingToken } = this.lease.address();
@@ -313,13 +322,13 @@ function mutatorOf({ options: { mutator } }: HeldLease): Mutator {
 
 async function withReplayableBody<T>(
   body: BodyInput,
-  o: Call<UpdateOptions> | undefined,
+  options: Call<UpdateOptions> | undefined,
   send: (replayable: BodyIn) => Promise<T>,
 ): Promise<T> {
   const replayable = await replayableBody(body);
   try {
     // An expected size or hash describes the caller's bytes, so those must not be converted.
-    const { expectedBytes, expectedSha256 } = callOptions(o);
+    const { expectedBytes, expectedSha256 } = callOptions(options);
     const isAnnounced = expectedBytes !== undefined || expectedSha256 !== undefined;
     const bytes = replayable.body;
     return await send(bytes instanceof Uint8Array && !isAnnounced ? plainJsonBytes(bytes) : bytes);

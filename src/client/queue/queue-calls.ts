@@ -9,7 +9,7 @@ import {
   isJsonPayload,
   isObject,
 } from "../arguments/argument-checks.ts";
-import { copyOfBody, copyOfJson } from "../arguments/copies.ts";
+import { copyOfBody, copyOfDedupeKey, copyOfJson } from "../arguments/copies.ts";
 import { jsonBody, streamedBody } from "../calls/body-input.ts";
 import {
   blockSecondsLeft,
@@ -59,14 +59,14 @@ import { handleAll, messages, subscriptionConfig } from "./subscription.ts";
 /** Milliseconds before a watch connects again. */
 const watchPauseMs = 100;
 
-type Handler = (m: QueueMessage, signal: AbortSignal) => Promise<void>;
+type Handler = (message: QueueMessage, signal: AbortSignal) => Promise<void>;
 
 export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
   readonly queues = queueAdmin(this);
 
-  readonly enqueue: QueueClient["enqueue"] = async (queue, payload, o) => {
-    const options = callOptions(o);
-    const call = this.callIn(options.txnId, o);
+  readonly enqueue: QueueClient["enqueue"] = async (queue, payload, given) => {
+    const options = callOptions(given);
+    const call = this.callIn(options.txnId, given);
     const message = outgoingMessage(queue, payload, options, {
       namespace: this.namespace,
       call,
@@ -92,16 +92,19 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     }
   };
 
-  readonly enqueueMany: QueueClient["enqueueMany"] = async (queue, given, o) => {
+  readonly enqueueMany: QueueClient["enqueueMany"] = async (queue, given, options) => {
     const { enqueues, batchedEnqueues, openEnqueues } = this.shared;
-    const common = callOptions(o);
-    const { correlationId = enqueues.newCorrelationId(), ...limits } = this.callIn(common.txnId, o);
+    const common = callOptions(options);
+    const { correlationId = enqueues.newCorrelationId(), ...limits } = this.callIn(
+      common.txnId,
+      options,
+    );
     const call = { ...limits, correlationId };
     if (common.dedupeKey) throw invalidOption("enqueueMany: give each message its own dedupeKey");
     if (common.unique) throw invalidOption("enqueueMany: give each message its own unique key");
     const defaults = { namespace: this.namespace, call, client: this };
-    const all = mapMessages(given, (one) =>
-      outgoingMessage(queue, one.payload, withDefaults(one, common), defaults),
+    const all = mapMessages(given, (message) =>
+      outgoingMessage(queue, message.payload, withDefaults(message, common), defaults),
     );
     const send = (noted: TransportCall) => batchedEnqueues.many(all, noted);
     openEnqueues.begin();
@@ -117,35 +120,41 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     }
   };
 
-  readonly dequeue: QueueClient["dequeue"] = async (queue, o) => {
-    const [message = null] = await this.#dequeue(queue, { ...o, pageSize: 1 }, false);
+  readonly dequeue: QueueClient["dequeue"] = async (queue, options) => {
+    const [message = null] = await this.#dequeue(queue, { ...options, pageSize: 1 }, false);
     return message;
   };
 
-  readonly dequeueWithState: QueueClient["dequeueWithState"] = async (queue, o) => {
-    const [message] = await this.#dequeue(queue, { ...o, pageSize: 1 }, true);
+  readonly dequeueWithState: QueueClient["dequeueWithState"] = async (queue, options) => {
+    const [message] = await this.#dequeue(queue, { ...options, pageSize: 1 }, true);
     if (message === undefined) return null;
     if (message.state !== undefined) return message as StatefulMessage;
     throw new LockdConfigError("protocol", "a message came without the state that was asked for");
   };
 
-  readonly dequeueBatch: QueueClient["dequeueBatch"] = (queue, o) => this.#dequeue(queue, o, false);
+  readonly dequeueBatch: QueueClient["dequeueBatch"] = (queue, options) =>
+    this.#dequeue(queue, options, false);
 
-  subscribe(queue: string, o: SubscribeOptions & CallOptions): AsyncIterable<QueueMessage>;
-  subscribe(queue: string, o: SubscribeOptions & CallOptions, handler: Handler): Promise<void>;
+  subscribe(queue: string, options: SubscribeOptions & CallOptions): AsyncIterable<QueueMessage>;
   subscribe(
     queue: string,
-    o: SubscribeOptions & CallOptions,
+    options: SubscribeOptions & CallOptions,
+    handler: Handler,
+  ): Promise<void>;
+  subscribe(
+    queue: string,
+    options: SubscribeOptions & CallOptions,
     handler?: Handler,
   ): AsyncIterable<QueueMessage> | Promise<void> {
-    if (handler === undefined) return messages(this, subscriptionConfig(this, queue, o));
-    return (async () => handleAll(this, subscriptionConfig(this, queue, o), handler))();
+    if (handler === undefined) return messages(this, subscriptionConfig(this, queue, options));
+    return (async () => handleAll(this, subscriptionConfig(this, queue, options), handler))();
   }
 
-  async *watch(queue: string, o?: InNamespace): AsyncGenerator<QueueWatchEvent> {
-    const { namespace = this.namespace, signal } = callOptions(o);
+  async *watch(queue: string, options?: InNamespace): AsyncGenerator<QueueWatchEvent> {
+    const { namespace = this.namespace, signal } = callOptions(options);
     const { clock, mayFailOver } = this.options;
-    const watch = () => this.lockd.queues.watch({ namespace, queue }, transportOptions(this, o));
+    const watch = () =>
+      this.lockd.queues.watch({ namespace, queue }, transportOptions(this, options));
     async function* open(): AsyncGenerator<QueueWatchEvent> {
       for await (const event of await watch()) yield results.queueEvent(event);
     }
@@ -156,24 +165,24 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     yield* retryStream(open, { clock, signal, policy, endless: true });
   }
 
-  readonly queueStats: QueueClient["queueStats"] = async (queue, o) => {
-    const { namespace = this.namespace } = callOptions(o);
-    const call = transportOptions(this, o);
+  readonly queueStats: QueueClient["queueStats"] = async (queue, options) => {
+    const { namespace = this.namespace } = callOptions(options);
+    const call = transportOptions(this, options);
     return results.queueStats(await this.lockd.queues.stats({ namespace, queue }, call));
   };
 
   async #dequeue(
     queue: string,
-    o: DequeueOptions & CallOptions,
+    options: DequeueOptions & CallOptions,
     withState: boolean,
   ): Promise<Message[]> {
     const { clock } = this.options;
-    const { namespace = this.namespace, pageSize, onCloseDelayMs } = o;
-    const fields = { ...consumerFields(queue, o), pageSize, withState, namespace };
+    const { namespace = this.namespace, pageSize, onCloseDelayMs } = options;
+    const fields = { ...consumerFields(queue, options), pageSize, withState, namespace };
     const startedMs = clock.monotonicMs();
-    const limit = new CallLimit(clock, o);
+    const limit = new CallLimit(clock, options);
     let request = fields;
-    let call = this.notingCall(o, o.txnId);
+    let call = this.notingCall(options, options.txnId);
     try {
       // The call is repeated if the leases of all its messages have ended on their way.
       for (;;) {
@@ -184,7 +193,9 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
           receivedMessage(this, { delivery, endpoint, onCloseDelayMs, sentAt }, request),
         );
         if (!taken.some(({ hold }) => isLate(hold, clock))) return taken;
-        const confirming = taken.map((one) => confirmDelivery(this, one, request, o.signal));
+        const confirming = taken.map((delivery) =>
+          confirmDelivery(this, delivery, request, options.signal),
+        );
         const isHeld = await Promise.all(confirming);
         // While one extension was slow, the other leases may have ended. Those messages come again.
         const held = taken.filter(({ hold }, at) => isHeld[at] && surelyRuns(hold, clock));
@@ -237,8 +248,8 @@ function warnOfShortTtl({ options }: ClientBase, { namespace, queue, delayMs, tt
   warnProgram(options.logger, "client.queue.expires_before_due", escapeControls(text));
 }
 
-function destinationOf(client: ClientBase, queue: string, o: EnqueueOptions): Destination {
-  return { options: client.options, namespace: o.namespace ?? client.namespace, queue };
+function destinationOf(client: ClientBase, queue: string, options: EnqueueOptions): Destination {
+  return { options: client.options, namespace: options.namespace ?? client.namespace, queue };
 }
 
 function contentTypeOf(isJson: boolean, { contentType }: EnqueueOptions): string | undefined {
@@ -266,22 +277,27 @@ export function copyOfMessages<Options extends EnqueueOptions>(
   messages: readonly NewMessage[],
   options: Options,
 ): [NewMessage[], Options] {
-  const copies = mapMessages(messages, (one) => {
-    const contentType = one.contentType ?? options.contentType;
-    const given = { ...one, contentType, namespace: options.namespace };
-    const [payload, { namespace: _, ...own }] = copyOfMessage(client, queue, one.payload, given);
+  const copies = mapMessages(messages, (message) => {
+    const contentType = message.contentType ?? options.contentType;
+    const given = { ...message, contentType, namespace: options.namespace };
+    const [payload, { namespace: _, ...own }] = copyOfMessage(
+      client,
+      queue,
+      message.payload,
+      given,
+    );
     return { ...own, payload };
   });
   return [copies, { ...options, attributes: copyOfJson(options.attributes) }];
 }
 
 /** Checks and converts each message. @throws LockdConfigError with the message's position */
-function mapMessages<T>(messages: readonly NewMessage[], convert: (one: NewMessage) => T): T[] {
-  return Array.from(messages, (one, at) => {
+function mapMessages<T>(messages: readonly NewMessage[], convert: (message: NewMessage) => T): T[] {
+  return Array.from(messages, (message, at) => {
     const name = `enqueueMany: messages[${at}]`;
-    checkMessage(one, name);
+    checkMessage(message, name);
     try {
-      return convert(one);
+      return convert(message);
     } catch (cause) {
       if (!(cause instanceof LockdConfigError)) throw cause;
       throw new LockdConfigError(cause.code, `${name}: ${cause.message}`, { cause });
@@ -312,29 +328,29 @@ function withDefaults(message: NewMessage, common: EnqueueOptions): EnqueueOptio
 
 function checkedEnqueue(
   queue: string,
-  o: EnqueueOptions,
+  options: EnqueueOptions,
   { namespace, contentType }: EnqueueOptions,
 ): Enqueue {
-  const { attributes, dedupeKey, maxDeliveries = maxDeliveriesDefault } = o;
+  const { attributes, dedupeKey, maxDeliveries = maxDeliveriesDefault } = options;
   return {
     namespace,
     queue,
-    maxAttempts: o.maxAttempts,
+    maxAttempts: options.maxAttempts,
     attributes: copyOfJson(attributes),
-    priority: o.priority,
-    group: o.group,
-    unique: o.unique,
+    priority: options.priority,
+    group: options.group,
+    unique: options.unique,
     // Left out unless set: old servers refuse the field.
-    replace: o.replace || undefined,
-    txnId: o.txnId,
-    txnLocal: o.txnLocal,
-    delayMs: wholeMs("delayMs", o.delayMs),
-    visibilityMs: wholeMs("visibilityMs", o.visibilityMs),
-    ttlMs: wholeMs("ttlMs", o.ttlMs),
+    replace: options.replace || undefined,
+    txnId: options.txnId,
+    txnLocal: options.txnLocal,
+    delayMs: wholeMs("delayMs", options.delayMs),
+    visibilityMs: wholeMs("visibilityMs", options.visibilityMs),
+    ttlMs: wholeMs("ttlMs", options.ttlMs),
     payloadContentType: contentType,
     maxDeliveries: maxDeliveries === 0 ? undefined : maxDeliveries,
-    dedupeKey: dedupeKey === false ? undefined : dedupeKey,
-    dedupeWindowMs: wholeMs("dedupeWindowMs", o.dedupeWindowMs),
+    dedupeKey: copyOfDedupeKey(dedupeKey),
+    dedupeWindowMs: wholeMs("dedupeWindowMs", options.dedupeWindowMs),
   };
 }
 

@@ -20,7 +20,7 @@ import { cronWarning } from "./cron-warning.ts";
 import { maxDeliveriesDefault } from "./message-fields.ts";
 import type { ScheduleApi, ScheduleOptions } from "./schedule-types.ts";
 
-const options = {
+const scheduleOptions = {
   cron: "text",
   timeZone: "text",
   queue: "queue",
@@ -30,7 +30,7 @@ const options = {
   maxDeliveries: "number",
   priority: "number",
   group: "text",
-  attributes: "any",
+  attributes: "attributes",
   visibilityMs: "ms",
   ttlMs: "ms",
   noOverlap: "flag",
@@ -45,7 +45,7 @@ const byName = [
 const signatures = {
   add: [
     ["name", "text"],
-    ["options", options],
+    ["options", scheduleOptions],
   ],
   list: [["options?", inNamespace]],
   remove: byName,
@@ -53,50 +53,52 @@ const signatures = {
 } as const satisfies Signatures<ScheduleApi>;
 
 export function scheduleApi(client: ClientBase): ScheduleApi {
-  const namespaceOf = (o: InNamespace | undefined) => callOptions(o).namespace ?? client.namespace;
+  const namespaceOf = (options: InNamespace | undefined) =>
+    callOptions(options).namespace ?? client.namespace;
   const api: ScheduleApi = {
-    async add(name, o) {
-      const { cron, timeZone, queue, maxAttempts, priority, group } = o;
-      const { maxDeliveries = maxDeliveriesDefault } = o;
+    async add(name, options) {
+      const { cron, timeZone, queue, maxAttempts, priority, group } = options;
+      const { maxDeliveries = maxDeliveriesDefault } = options;
       const request = {
-        namespace: namespaceOf(o),
+        namespace: namespaceOf(options),
         name,
         cron,
         timeZone,
         queue,
-        ...payloadOf(o, { options: client.options, namespace: namespaceOf(o), queue }),
+        ...payloadOf(options, { options: client.options, namespace: namespaceOf(options), queue }),
         maxAttempts,
         maxDeliveries,
         priority,
         group: group || undefined,
-        attributes: copyOfJson(o.attributes),
-        visibilityMs: msOf("visibilityMs", o.visibilityMs),
-        ttlMs: msOf("ttlMs", o.ttlMs),
-        noOverlap: Boolean(o.noOverlap),
+        attributes: copyOfJson(options.attributes),
+        visibilityMs: msOf("visibilityMs", options.visibilityMs),
+        ttlMs: msOf("ttlMs", options.ttlMs),
+        noOverlap: Boolean(options.noOverlap),
       };
-      const added = await client.lockd.schedules.add(request, transportOptions(client, o));
+      const added = await client.lockd.schedules.add(request, transportOptions(client, options));
       const warning = cronWarning(added.cron);
       if (warning) warnProgram(client.options.logger, "client.schedule.unlike_cron", warning);
       return infoOf(added);
     },
 
-    async *list(o) {
+    async *list(options) {
       const read = (cursor?: string) =>
         client.lockd.schedules.list(
-          { namespace: namespaceOf(o), cursor },
-          transportOptions(client, o),
+          { namespace: namespaceOf(options), cursor },
+          transportOptions(client, options),
         );
       for await (const page of pagesOf(read)) yield* page.schedules.map(infoOf);
     },
 
-    async remove(name, o) {
-      const request = { namespace: namespaceOf(o), name };
-      return (await client.lockd.schedules.remove(request, transportOptions(client, o))).removed;
+    async remove(name, options) {
+      const request = { namespace: namespaceOf(options), name };
+      return (await client.lockd.schedules.remove(request, transportOptions(client, options)))
+        .removed;
     },
 
-    run(name, o) {
-      const request = { namespace: namespaceOf(o), name, idempotencyKey: mintRepeatKey() };
-      const call = transportOptions(client, o);
+    run(name, options) {
+      const request = { namespace: namespaceOf(options), name, idempotencyKey: mintRepeatKey() };
+      const call = transportOptions(client, options);
       return unknownIfAborted(call, (noted) => client.lockd.schedules.run(request, noted));
     },
   };

@@ -122,7 +122,7 @@ const holderMutants: readonly LibraryMutant[] = [
     name: "a holder's commit succeeds after close has rolled back",
     property: "success",
     needs: closes,
-    patches: [[session, "this.#commitAfterClose()", "this.endLease(o)"]],
+    patches: [[session, "this.#commitAfterClose()", "this.endLease(options)"]],
   },
   {
     name: "a holder's rollback after a disposal is silent",
