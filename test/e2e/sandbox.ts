@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { checkedScreen } from "../tui/support/checked-screen.ts";
 
 const ofClone = path.join(import.meta.dirname, "../../bin/lockd.js");
 
@@ -130,7 +131,9 @@ export class Sandbox {
     words: readonly string[],
     options: { input?: string; env?: object } = {},
   ): Promise<ProcessResult> {
-    return this.start(words, options).ended;
+    const { ended } = this.start(words, options);
+    if (words[0] !== "tui") return ended;
+    return ended.then((result) => ({ ...result, stdout: checkedScreen(result.stdout) }));
   }
 
   /** Acquires a key, by default with a long TTL, and returns the exported variables. */
