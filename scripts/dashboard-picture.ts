@@ -12,6 +12,7 @@ import type { Snapshot } from "../src/tui/source/dashboard-source.ts";
 import { type Line, type Tone, unicodeGlyphs } from "../src/tui/view/line.ts";
 import { screenLines } from "../src/tui/view/screen.ts";
 import { pollRequest, requestKeyOf } from "../src/tui/view-model/polls.ts";
+import type { QueueTally } from "../src/tui/view-model/queue-history.ts";
 import { reduce } from "../src/tui/view-model/reduce.ts";
 import { type DashboardEvent, initialState } from "../src/tui/view-model/state.ts";
 
@@ -63,7 +64,7 @@ function queue(name: string, counts: readonly [number, number, number, number], 
   const address = { namespace: "default", queue: name };
   const work = { workers: inFlight, runningSeconds: inFlight };
   const messages = { ready, delayed, retrying: 0, inFlight, dead };
-  return { ...address, ...messages, oldestAgeSeconds: age, ...work };
+  return { ...address, ...messages, oldestAgeSeconds: ready > 0 ? age : undefined, ...work };
 }
 
 function clusterAt(own: string): IslandsStatus {
@@ -133,6 +134,7 @@ function snapshotsAt(poll: number): readonly Snapshot[] {
   const emails = queue("emails", [204 + poll * 30, 3, 8, 0], 95);
   const thumbnails = queue("thumbnails", [218 - poll * 6, 0, 4, 0], 6);
   const invoices = { ...queue("invoices", [0, 4, 2, 0], 0), retrying: 4 };
+  const webhooks = { ...queue("webhooks", [0, 0, 0, 0], 0), workers: 6 };
   const retryErrors = [{ ...invoices, text: "card declined" }];
   const order = transactionOf("eu", ["orders/1042", "q/emails/msg/1"]);
   const stock = lease("stock/lamp", "billing-2", { staged: true, txnId, remainingMs: 44_000 });
@@ -143,23 +145,42 @@ function snapshotsAt(poll: number): readonly Snapshot[] {
   });
   const ofUs = { leases: [stock], transactions: [transactionOf("us", [stock.key])] };
   return [
-    snapshotOf("eu", { leases, awaited, queues: [emails], transactions: [order] }),
+    snapshotOf("eu", { leases, awaited, queues: [emails, webhooks], transactions: [order] }),
     snapshotOf("us", { ...ofUs, queues: [invoices], retryErrors }),
     snapshotOf("ap", { leases: [price], queues: [thumbnails] }),
   ];
 }
 
+/** What the queues of each island report between two polls. */
+const tallies: readonly Record<string, QueueTally>[] = [
+  { "default/emails": { in: 68, out: 38 }, "default/webhooks": { in: 24, out: 24 } },
+  { "default/invoices": { in: 1, out: 1 } },
+  { "default/thumbnails": { in: 9, out: 15 } },
+];
+
 /** The first screen after a minute of work. */
 function liveFrame(): readonly Line[] {
-  const size = { columns: 100, rows: 25 };
+  const size = { columns: 100, rows: 26 };
   const state = initialState({ ...settings, labels: names, size, nowMs: nowMs - 60_000 });
   const requestKey = requestKeyOf(pollRequest(state, 0));
   const events = Array.from({ length: 31 }, (_, poll) =>
-    snapshotsAt(poll).map((snapshot, server): DashboardEvent => {
-      return { kind: "polled", server, snapshot, requestKey, nowMs: state.nowMs + poll * 2_000 };
-    }),
+    snapshotsAt(poll).flatMap((snapshot, server): DashboardEvent[] => [
+      {
+        kind: "eventsReceived",
+        server,
+        events: [],
+        tally: new Map(Object.entries(tallies[server] ?? {})),
+      },
+      { kind: "polled", server, snapshot, requestKey, nowMs: state.nowMs + poll * 2_000 },
+    ]),
   ).flat();
-  const last = events.reduce((before, event) => reduce(before, event).state, state);
+  const following = names.map(
+    (_, server) => ({ kind: "following", server, following: "yes" }) as const,
+  );
+  const last = [...following, ...events].reduce(
+    (before, event) => reduce(before, event).state,
+    state,
+  );
   return screenLines({ state: last, glyphs: unicodeGlyphs });
 }
 

@@ -13,7 +13,7 @@ import { checkOptions, invalidOption, isObject } from "./client/arguments/argume
 import { atCaller } from "./client/arguments/checked-calls.ts";
 import { withoutNulls } from "./client/arguments/copies.ts";
 import type { DrainListener } from "./client/calls/client-base.ts";
-import { type SessionOptions, warnProgram } from "./client/calls/client-options.ts";
+import { type SessionOptions, usableLogger, warnProgram } from "./client/calls/client-options.ts";
 import type { OptionKinds } from "./client/calls/signatures.ts";
 import { clientOver } from "./client/client.ts";
 import { parseEndpoints } from "./client/transports/http/endpoints.ts";
@@ -113,7 +113,7 @@ const sessionOptions = {
   forUpdateTimeoutMs: "ms",
   drainAware: "flag",
   errorDetails: "flag",
-  logger: "any",
+  logger: "logger",
   failureRetries: "number",
   closeTimeoutMs: "ms",
   keepAliveTimeoutMs: "ms",
@@ -124,7 +124,7 @@ const sessionOptions = {
 const clientOptions = {
   ...sessionOptions,
   ...certificateOptions,
-  endpoints: "any",
+  endpoints: "texts",
   shuffle: "flag",
   disableMtls: "flag",
   wire: "text",
@@ -174,10 +174,11 @@ function httpClient(options: ClientOptions, presented: Credentials | undefined):
   const urls = serverName && endpoints ? parseEndpoints(endpoints).map(({ url }) => url) : [];
   const credentials = withServerName(presented, serverName, { option: "serverName", urls });
   const traceContext = options.traceContext ?? activeTraceContext;
+  const logger = usableLogger(options.logger);
   const onExpiring = (message: string) =>
-    warnProgram(options.logger, "client.certificate.expiring", message);
+    warnProgram(logger, "client.certificate.expiring", message);
   const open = (onDraining: DrainListener) =>
-    new HttpLockd({ ...options, credentials, traceContext, onDraining, onExpiring });
+    new HttpLockd({ ...options, credentials, logger, traceContext, onDraining, onExpiring });
   const extending =
     endpoints === undefined
       ? undefined

@@ -18,7 +18,7 @@ import {
   type Transfers,
   transfersText,
 } from "../features/islands/cli/dev/transfers.ts";
-import { addSamples, linesToTry, startBacklog } from "../features/watch/cli/samples.ts";
+import { addSamples, linesToTry, startSampleLoad } from "../features/watch/cli/samples.ts";
 import { untilAborted } from "../platform/pause.ts";
 import { openTelemetry } from "../platform/telemetry.ts";
 import { describeFailure } from "../platform/text.ts";
@@ -56,7 +56,7 @@ export async function runDevServer(dev: DevOptions): Promise<number> {
       const [label = "dev"] = server.endpoints;
       if (namespace !== undefined) {
         await addSamples(lockd, namespace, signal);
-        await startBacklog(lockd, namespace, signal);
+        await startSampleLoad(lockd, namespace, signal);
       }
       const tips = linesToTry(label, namespace);
       if (!hasDashboard) {
@@ -90,7 +90,7 @@ export async function runDevIslands(
     const [first, second] = islands;
     if (first && second && namespace !== undefined) {
       await addSamples(second.lockd, namespace, signal);
-      await startBacklog(first.lockd, namespace, signal);
+      await startSampleLoad(first.lockd, namespace, signal);
     }
     const tips = clusterLinesToTry(processes, process.env);
     const watchTransfers = (report: (transfers: Transfers) => void): void => {

@@ -21,8 +21,11 @@ export const storedKeysPerPage = 500;
 /** Messages, dead letters, queues or transactions that one call reads. */
 export const rowsPerPage = 100;
 
-/** Characters in the filter and command lines. */
+/** Characters in a filter or a confirmation. */
 export const inputCharactersMax = 200;
+
+/** Characters in the command line, which must take the longest key with its namespace. */
+export const commandCharactersMax = 700;
 
 /** Servers side by side. */
 export const serversMax = 16;

@@ -117,7 +117,7 @@ test(
     // The transfers change the screen all the time, so it is not awaited to stand still.
     const shows = (pattern: RegExp) => until(() => expect(window.screen()).toMatch(pattern));
     await shows(/\[● eu\] ● us {2}● ap.*sum 300 = .*export LOCKD_CONFIG_DIR=.*K kill eu/s);
-    await shows(/us +sample.deploy.*eu +sample.demo-images.*orders.1042@us.*live, leader/s);
+    await shows(/us +sample.deploy.*queues.*eu +demo-images.*orders.1042@us.*live, leader/s);
     window.press("K");
     await shows(/\[✗ eu\].*now eu \? \+ us \d+/s);
     const count = Number(/(\d+) transfers?,/.exec(window.screen())?.[1]);

@@ -1,10 +1,11 @@
 /** The components draw the frame unchanged and dispatch key presses. */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { cleanup, render } from "ink-testing-library";
+import { Profiler } from "react";
 import { afterEach, expect, test } from "vitest";
 import { DashboardScreen, KeyListener, ScreenReaderView } from "../../src/tui/components.tsx";
 import { Dashboard } from "../../src/tui/dashboard.ts";
 import { lineText, unicodeGlyphs } from "../../src/tui/view/line.ts";
-import { screenLines } from "../../src/tui/view/screen.ts";
 import { pollRequest, requestKeyOf } from "../../src/tui/view-model/polls.ts";
 import {
   type DashboardEvent,
@@ -13,6 +14,7 @@ import {
   screenNames,
 } from "../../src/tui/view-model/state.ts";
 import { until } from "../support/until.ts";
+import { screenLines } from "./support/drawing.ts";
 import { sampleNowMs, sampleSnapshot } from "./support/sample-data.ts";
 
 afterEach(() => cleanup());
@@ -55,6 +57,23 @@ test.each(screenNames)("%s is drawn line for line", async (screen) => {
   const expected = () =>
     screenLines({ state: made.state, glyphs: unicodeGlyphs }).map(lineText).join("\n").trimEnd();
   await until(() => made.state.screen === screen && plain(lastFrame()).trimEnd() === expected());
+});
+
+test("a change of the state that changes no line renders nothing", async () => {
+  const made = dashboard();
+  let renders = 0;
+  const { lastFrame } = render(
+    <Profiler id="screen" onRender={() => (renders += 1)}>
+      <DashboardScreen dashboard={made} glyphs={unicodeGlyphs} hasColour={false} />
+    </Profiler>,
+  );
+  const before = renders;
+  made.dispatch({ kind: "following", server: 0, following: "yes" });
+  made.show();
+  await nextTurn();
+  made.dispatch({ kind: "copied", text: "orders" });
+  await until(() => lastFrame()?.includes("copied orders"));
+  expect(renders - before).toBe(1);
 });
 
 /** Renders a key listener to type into, and collects its events. */

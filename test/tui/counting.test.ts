@@ -1,10 +1,10 @@
 /** What the dashboard shows of a directory that it counts itself, and how often it does. */
 import { expect, test } from "vitest";
 import { dashboardSettings } from "../../src/features/watch/cli/dashboard.ts";
-import { screenReaderLines } from "../../src/tui/view/screen-reader.ts";
 import { pollRequest, requestKeyOf } from "../../src/tui/view-model/polls.ts";
 import { pointsOf } from "../../src/tui/view-model/queue-history.ts";
 import { focused, intervalMs } from "../../src/tui/view-model/state.ts";
+import { screenReaderLines } from "./support/drawing.ts";
 import { DashboardDriver } from "./support/driver.ts";
 import { sampleLease, sampleSnapshot } from "./support/sample-data.ts";
 

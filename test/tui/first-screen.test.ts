@@ -5,10 +5,10 @@ import type { TxnSummary } from "../../src/api/transactions.ts";
 import { cellWidth } from "../../src/cli/output/cells.ts";
 import type { Snapshot } from "../../src/tui/source/dashboard-source.ts";
 import { asciiGlyphs, lineText } from "../../src/tui/view/line.ts";
-import { screenLines } from "../../src/tui/view/screen.ts";
 import { rowsOf, selectedRow } from "../../src/tui/view-model/rows.ts";
 import { focused } from "../../src/tui/view-model/state.ts";
 import { ClusterDriver, names } from "./support/cluster-driver.ts";
+import { screenLines } from "./support/drawing.ts";
 import { DashboardDriver, leases } from "./support/driver.ts";
 import {
   sampleLease,
@@ -58,7 +58,7 @@ const sizes = [
 ] as const;
 
 describe.for(sizes)("at %d by %d", ([columns, rows]) => {
-  test("rows move no frame and no column", () => {
+  test("rows move no column, and no frame while they fit", () => {
     const places = ({ screen }: DashboardDriver) =>
       screen.split("\n").map((text) => {
         const marks = text.matchAll(/[┌┐├┤└┘]|^│|││|│$|\b(TOKEN|LEFT|READY|WORKERS|AGE)\b/g);
@@ -66,8 +66,11 @@ describe.for(sizes)("at %d by %d", ([columns, rows]) => {
       });
     const driver = cluster(columns, rows);
     const before = places(driver);
-    expect(places(driver.reports("eu", busy()).reports("ap", busy()))).toEqual(before);
-    expect(places(driver.loses(2).press("down", "down"))).toEqual(before);
+    const few = { ...idle, leases: leases(1), queues: [queue("a")] };
+    expect(places(driver.reports("eu", few))).toEqual(before);
+    const kinds = new Set(before);
+    expect(new Set(places(driver.reports("eu", busy()).reports("ap", busy())))).toEqual(kinds);
+    expect(new Set(places(driver.loses(2).press("down", "down")))).toEqual(kinds);
   });
 
   test("the cursor is visible on every row, and ASCII fills the window exactly", () => {
@@ -83,9 +86,12 @@ describe.for(sizes)("at %d by %d", ([columns, rows]) => {
   });
 });
 
-test("panels are stacked below 140 columns, and left out below 16 lines", () => {
-  expect(cluster(139, 34).screen).toMatch(/^├ \[3\] queues/m);
-  expect(cluster(140, 34).screen).toMatch(/\[2\] leases.*\[3\] queues/);
+test("panels are stacked below 150 columns and two island names, and left out below 16 lines", () => {
+  expect(cluster(159, 34).screen).toMatch(/^├ \[4\] staged/m);
+  expect(cluster(160, 34).screen).toMatch(/\[2\] leases.*\[4\] staged/);
+  const single = (columns: number) =>
+    new DashboardDriver().poll().dispatch({ kind: "resized", columns, rows: 34 }).screen;
+  expect([149, 150].map((columns) => single(columns).includes("┐┌"))).toEqual([false, true]);
   expect([15, 14].map((rows) => cluster(80, rows).screen.includes("[2]"))).toEqual([true, false]);
   expect(new DashboardDriver().poll().screen).not.toContain("[5]");
 });
@@ -111,11 +117,11 @@ describe("the verdict", () => {
   });
 
   test("is a lower bound if not every queue was read", () => {
-    const queues = ["a", "b", "c", "d"].map((name) => queue(name, { unservedSeconds: 99 }));
+    const queues = [..."abcdefgh"].map((name) => queue(name, { unservedSeconds: 99 }));
     const driver = cluster().reports("eu", { ...idle, queues });
-    expect(driver.screen).toMatch(/Stuck: 4 jobs without a worker.* 1 more │/s);
+    expect(driver.screen).toMatch(/Stuck: 8 jobs without a worker.* 2 more │/s);
     driver.reports("us", { ...idle, moreQueues: true });
-    expect(driver.screen).toMatch(/Stuck: at least 4 jobs without a worker.* 1\+ more │/s);
+    expect(driver.screen).toMatch(/Stuck: at least 8 jobs without a worker.* 2\+ more │/s);
   });
 
   test("says of failed jobs `at least` while any job is ready", () => {
@@ -194,9 +200,9 @@ describe("the most urgent comes first", () => {
 });
 
 test("a title counts what does not fit, as a lower bound if a poll was cut short", () => {
-  const queues = ["a", "b", "c"].map((name) => queue(name));
+  const queues = [..."abcde"].map((name) => queue(name));
   const driver = cluster().reports("eu", { queues }).reports("us", { queues });
-  expect(driver.screen).toContain("[3] queues  3 more ─");
+  expect(driver.screen).toContain("[3] queues  2 more ─");
   expect(driver.reports("ap", { moreQueues: true }).screen).toContain("[3] queues  3+ more ─");
 });
 

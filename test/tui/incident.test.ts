@@ -8,13 +8,13 @@ import { probeQueue, queueMetrics } from "../../src/features/diagnostics/cli/che
 import { judge } from "../../src/features/diagnostics/cli/check/verdict.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { lockdSource } from "../../src/tui/source/lockd-source.ts";
-import { screenReaderLines } from "../../src/tui/view/screen-reader.ts";
 import { healthSummaryOf } from "../../src/tui/view/verdict.ts";
 import { pollRequest } from "../../src/tui/view-model/polls.ts";
 import { identityOf } from "../conformance/queue-fixture.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { ScriptedStore } from "../support/scripted-store.ts";
 import { testEngine } from "../support/test-engine.ts";
+import { screenReaderLines } from "./support/drawing.ts";
 import { DashboardDriver } from "./support/driver.ts";
 
 const { signal } = new AbortController();

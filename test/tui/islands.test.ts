@@ -10,6 +10,7 @@ import { type OnceOptions, printOnce } from "../../src/tui/once.ts";
 import { newSentences } from "../../src/tui/view/screen-reader.ts";
 import { pollRequest, requestKeyOf } from "../../src/tui/view-model/polls.ts";
 import { screenNames } from "../../src/tui/view-model/state.ts";
+import { checkedScreen } from "./support/checked-screen.ts";
 import {
   ClusterDriver,
   cachedIslands,
@@ -190,7 +191,7 @@ describe("--once", () => {
         },
       ),
     );
-    return { text, error };
+    return { text: checkedScreen(text), error };
   }
 
   test("prints the state of all islands, and the lists of the selected one", async () => {

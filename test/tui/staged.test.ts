@@ -1,8 +1,8 @@
 /** Who has staged what: the transactions screen over a real engine. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../src/api/errors.ts";
-import { screenReaderLines } from "../../src/tui/view/screen-reader.ts";
 import { testEngine } from "../support/test-engine.ts";
+import { screenReaderLines } from "./support/drawing.ts";
 import { liveDashboard } from "./support/live-dashboard.ts";
 
 const idOf = (at: number): string => `1${String(at).padStart(18, "0")}0`;

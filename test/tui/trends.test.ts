@@ -3,10 +3,10 @@ import { expect, onTestFinished, test } from "vitest";
 import type { QueueSummary } from "../../src/api/queues.ts";
 import { cellWidth } from "../../src/cli/output/cells.ts";
 import { asciiGlyphs, lineText } from "../../src/tui/view/line.ts";
-import { screenLines } from "../../src/tui/view/screen.ts";
 import { pointsOf } from "../../src/tui/view-model/queue-history.ts";
 import { focused } from "../../src/tui/view-model/state.ts";
 import { testEngine } from "../support/test-engine.ts";
+import { screenLines } from "./support/drawing.ts";
 import { DashboardDriver } from "./support/driver.ts";
 import { liveDashboard } from "./support/live-dashboard.ts";
 import {

@@ -20,12 +20,12 @@ async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: Abor
   const { namespace, key, leaseId, txnId, fencingToken } = lease;
   const name = `${namespace}/${key}`;
   const ended = `nothing was changed: that lease of ${name} had ended`;
-  // A release also succeeds for a lease that its holder has released already.
-  const now = await lockd.describe({ namespace, key: literalKey(lease) }, { signal });
-  if (now.leaseId !== leaseId) return ended;
   // The release rolls back the whole transaction, which may have more participants than the user
   // confirmed.
   const txn = await lockd.transactions.explain({ txnId }, { signal }).catch(() => undefined);
+  // A release also succeeds for a lease that has expired, or that its holder has released.
+  const now = await lockd.status({ namespace, key: literalKey(lease) }, { signal });
+  if (!now.held || now.leaseId !== leaseId) return ended;
   const all = txn?.state === "pending" ? txn.participants : [];
   const participants =
     1 + all.filter((one) => one.namespace !== namespace || one.key !== key).length;

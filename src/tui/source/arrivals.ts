@@ -7,10 +7,10 @@ const messagesMax = 1_000;
 const queuesMax = 20;
 
 /** By queue id. */
-type MessageIds = readonly (readonly [queue: string, ids: readonly string[]])[];
+export type MessageIds = readonly (readonly [queue: string, ids: readonly string[]])[];
 
 /** A message's id is a UUIDv7, which begins with its time. */
-function lastIdOf({ nowUnixMs }: Snapshot): string {
+export function lastIdOf({ nowUnixMs }: Snapshot): string {
   const time = Math.floor(nowUnixMs).toString(16).padStart(12, "0");
   return `${time.slice(0, 8)}-${time.slice(8)}-7fff-bfff-ffffffffffff`;
 }
@@ -42,5 +42,9 @@ export function messagesSince(
 /** Leaves the messages of a clock that is ahead to a later poll, so that each counts once. */
 export function countArrivals(lists: MessageIds, current: Snapshot): ReadonlyMap<string, number> {
   const last = lastIdOf(current);
-  return new Map(lists.map(([queue, ids]) => [queue, ids.filter((id) => id <= last).length]));
+  const byQueue = [...Map.groupBy(lists, ([queue]) => queue)].map(([queue, own]) => {
+    const arrived = new Set(own.flatMap(([, ids]) => ids).filter((id) => id <= last));
+    return [queue, arrived.size] as const;
+  });
+  return new Map(byQueue);
 }

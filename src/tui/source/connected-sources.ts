@@ -48,8 +48,9 @@ export async function openSources(input: ConnectInput, options: SourceOptions) {
       store: isInline ? label : "",
       version: isInline ? options.version : undefined,
       eventsOf: isRestricted && namespaces.length === 1 ? namespaces[0] : undefined,
-      isRestricted,
+      readable: credentials?.readable,
       pausePerScan: isDirectory && options.pacesCounts ? pausePerCount : undefined,
+      isDirectory,
       probes,
     });
     const hasLimit = options.once && timeoutMs !== undefined;

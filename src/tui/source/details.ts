@@ -4,7 +4,7 @@ import { isUtf8 } from "node:buffer";
 import { beginningOfBody } from "../../api/bodies.ts";
 import { ForbiddenError, failure } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
-import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import type { Lockd, LockdCall, StatusResult } from "../../api/lockd.ts";
 import { literalKey } from "../../api/names.ts";
 import { namesMax, shownBytesMax } from "../../api/observation.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -13,7 +13,7 @@ import { prettyJson } from "../../cli/output/output.ts";
 import { storedKeys } from "../../features/query/cli/stored-keys.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { storedKeysPerPage } from "../limits.ts";
-import type { Content, Detail, KeySearch, Subject } from "./dashboard-source.ts";
+import type { Content, Detail, KeySearch, KeySubject, Subject } from "./dashboard-source.ts";
 import { queueDetail, summaryOf } from "./queue-detail.ts";
 import { isUnknownRoute, unlessUnknownRoute } from "./unknown-routes.ts";
 
@@ -69,15 +69,21 @@ function namespacesOf(lockd: Lockd, call: LockdCall) {
   });
 }
 
-async function keyDetail(
-  lockd: Lockd,
-  { namespace, key }: Subject & { readonly kind: "key" },
-  call: LockdCall,
-): Promise<Detail> {
-  const address = namespace === "" ? { key } : { namespace, key };
-  const status = await lockd.status(address, call);
+/** @throws the error of the subject's own key, unless the other key exists */
+async function statusOf(lockd: Lockd, subject: KeySubject, call: LockdCall) {
+  const read = ({ namespace, key }: KeySubject) =>
+    lockd.status(namespace === "" ? { key } : { namespace, key }, call);
+  const exists = (status: StatusResult) => status.held || status.version > 0;
+  const own = read(subject);
+  if (subject.otherwise === undefined || (await own.then(exists, () => false))) return await own;
+  const other = await read(subject.otherwise).catch(() => undefined);
+  return other !== undefined && exists(other) ? other : await own;
+}
+
+async function keyDetail(lockd: Lockd, subject: KeySubject, call: LockdCall): Promise<Detail> {
+  const status = await statusOf(lockd, subject, call);
   // With a namespace prefix, a read could choose another key than the status did.
-  const read = { ...address, key: literalKey(status), public: true };
+  const read = { namespace: status.namespace, key: literalKey(status), public: true };
   const { exists, body, size } = await lockd.get(read, call);
   const beginning = await beginningOfBody(body, shownBytesMax);
   return { kind: "key", status, state: exists ? contentOf(beginning, size) : undefined };

@@ -30,6 +30,15 @@ const healthyReadsMax = 5;
 
 const openPayloadsMax = 10;
 
+export const noMessages = {
+  ready: 0,
+  delayed: 0,
+  retrying: 0,
+  inFlight: 0,
+  dead: 0,
+  oldestAgeSeconds: undefined,
+};
+
 const ended: Scan<never> = { items: [], looked: 0, cursor: undefined };
 
 export async function queueDetail(
@@ -58,12 +67,14 @@ export async function queueDetail(
     if (from !== undefined && after === undefined) return ended;
     return await scan(read, { after, fits, readsMax: searchReadsMax[which] });
   };
-  const [summary, stats, dead, live] = await Promise.all([
+  const [listed, stats, dead, live] = await Promise.all([
     summaryOf(lockd, name, call),
     lockd.queues.stats({ ...name, withWorkers: true }, call),
     list("dead", readLetters),
     list("live", readMessages).catch(unlessUnknownRoute),
   ]);
+  // `:queue` may leave the namespace to the server.
+  const summary = { ...listed, namespace: namespace || stats.namespace };
   const isFront = filter === "" && cause === undefined && from === undefined;
   const failures = isFront ? (search.sample ?? (await sampleOf(lockd, summary, call))) : undefined;
   return { kind: "queue", summary, stats, dead, damaged, live, failures };
@@ -71,8 +82,7 @@ export async function queueDetail(
 
 export async function summaryOf(lockd: Lockd, { namespace, queue }: QueueName, call: LockdCall) {
   const { queues } = await lockd.queues.list({ namespace, queue }, call);
-  const none = { ready: 0, delayed: 0, inFlight: 0, dead: 0, oldestAgeSeconds: undefined };
-  return queues[0] ?? ({ namespace, queue, ...none } satisfies QueueSummary);
+  return queues[0] ?? ({ namespace, queue, ...noMessages } satisfies QueueSummary);
 }
 
 async function letterPage(

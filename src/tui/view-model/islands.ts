@@ -1,5 +1,6 @@
 /** A dashboard of islands: finding the islands of a cluster, and selecting one. */
 import type { IslandsStatus } from "../../api/islands.ts";
+import { cellWidth } from "../../cli/output/cells.ts";
 import {
   type ClusterIsland,
   clusterOf,
@@ -8,6 +9,7 @@ import {
 } from "../../features/islands/client/cluster-islands.ts";
 import { serversMax } from "../limits.ts";
 import type { ListedIsland } from "../source/dashboard-source.ts";
+import { fitsText, type Row } from "./row.ts";
 import {
   type DashboardState,
   focused,
@@ -78,4 +80,23 @@ export function serverNoun({ showsIslands }: DashboardState): "island" | "server
 export function islandNameAt({ islands }: IslandsStatus, endpoint: string): string | undefined {
   return islands.find((one) => one.endpoint === endpoint || one.endpoints?.includes(endpoint))
     ?.name;
+}
+
+/** The state as seen from each island. Other servers may share a store, so they are not joined. */
+export function joinedViews(state: DashboardState): readonly DashboardState[] {
+  return state.showsIslands ? state.servers.map((_, focus) => ({ ...state, focus })) : [state];
+}
+
+/** The state as seen from the server that has reported the row. */
+export function viewOf(state: DashboardState, row: Row | undefined): DashboardState {
+  return { ...state, focus: row?.server ?? state.focus };
+}
+
+/** Cells for the name of an island beside a row. */
+export function islandNameWidth({ servers }: DashboardState): number {
+  return Math.min(12, Math.max(...servers.map(({ label }) => cellWidth(label))));
+}
+
+export function isServerShown({ filters }: DashboardState, { label }: ServerState): boolean {
+  return fitsText(filters.cluster, [label]);
 }

@@ -5,7 +5,7 @@ import { linksOf, panelOf } from "../view/panels.ts";
 import { isBrowsing, searchOf, searchText, turnedPage } from "./browsing.ts";
 import { panelRows } from "./layout.ts";
 import { stopsSeeking } from "./paging.ts";
-import { type ClipboardTexts, nameOf, textsOfRow } from "./row.ts";
+import { type ClipboardTexts, nameOf, resolvedSubject, textsOfRow } from "./row.ts";
 import {
   type DashboardState,
   type DetailResult,
@@ -137,13 +137,8 @@ export function repeatSearch(state: DashboardState): Update {
 export function withPageEvents(state: DashboardState, newEvents: readonly StoreEvent[]): Update {
   const { overlay } = state;
   if (overlay?.kind !== "detail" || state.paused) return noEffects(state);
-  // `:key` may leave the namespace and the spelling to the server.
-  const { detail, events: before = [] } = overlay;
-  const subject: Subject =
-    detail?.kind === "key"
-      ? { kind: "key", namespace: detail.status.namespace, key: detail.status.key }
-      : overlay.subject;
-  const events = withEvents(before, newEvents, subject);
+  const { events: before = [] } = overlay;
+  const events = withEvents(before, newEvents, resolvedSubject(overlay));
   if (events === before) return noEffects(state);
   return reloadPage({ ...state, overlay: { ...overlay, events } });
 }
@@ -249,7 +244,8 @@ export function textsOfPanel(state: DashboardState, overlay: Overlay): Clipboard
   if (overlay.kind === "text") return [overlay.text];
   if (overlay.kind === "event") return textsOfRow({ kind: "event", item: overlay.event });
   if (overlay.kind !== "detail") return [];
-  const { subject, detail } = overlay;
+  const { detail } = overlay;
+  const subject = resolvedSubject(overlay);
   switch (detail?.kind) {
     case "key":
       return [nameOf(subject), detail.state?.lines.join("\n")];

@@ -31,8 +31,8 @@ import {
   type Tone,
   unicodeGlyphs,
 } from "./line.ts";
-import { serverTable } from "./lists.ts";
 import { ageText, durationText } from "./numbers.ts";
+import { serverTable } from "./server-table.ts";
 import { type Column, column, countCell, right, table } from "./table.ts";
 
 const labelWidth = 12;

@@ -108,12 +108,18 @@ function countFields(out: PanelWriter, { summary, stats }: QueueDetail, state: D
   const trend = backlogTrend(focused(state), summary);
   const isServed = focused(state).snapshot?.mode === "server";
   const waiting = isServed ? `, ${counted(stats.waitingConsumers, "consumer")} waiting` : "";
+  // Without a server, the queue's row also counts the workers that were seen between two polls.
+  const row = focused(state).snapshot?.queues.find((queue) => queueId(queue) === queueId(summary));
+  const workers =
+    stats.workersAtLeast && row?.workersAtLeast && (row.workers ?? 0) > (stats.workers ?? 0)
+      ? row
+      : stats;
   out.fields([
     ["messages", counts.join(", "), retrying ? "caution" : "plain"],
     ["backlog", trendText(trend, out.isScreenReader), trend.kind === "grows" ? "caution" : "plain"],
     deliveryText(summary) !== "" && ["delivery", deliveryText(summary), "caution"],
     age !== undefined && !out.isScreenReader && ["oldest", `ready for ${ageText(age * 1000)}`],
-    ["served by", workersPhrase(stats) + waiting],
+    ["served by", workersPhrase(workers) + waiting],
   ]);
 }
 

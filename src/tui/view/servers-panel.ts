@@ -4,8 +4,9 @@ import { cut } from "../../cli/output/cells.ts";
 import { isFromOldServer } from "../../cli/queue/queue-output.ts";
 import { quorumOf, quorumText, termText } from "../../features/islands/api/island-health.ts";
 import type { Snapshot } from "../source/dashboard-source.ts";
-import { inView } from "../view-model/first-screen.ts";
 import { clusterReporter, islandNameAt, serverNoun } from "../view-model/islands.ts";
+import { inView } from "../view-model/layout.ts";
+import { serversInLine } from "../view-model/overview-layout.ts";
 import type { ServerState } from "../view-model/state.ts";
 import { stuckItemsOf } from "../view-model/stuck-rows.ts";
 import { islandLines, leaderSpan } from "./cluster.ts";
@@ -19,8 +20,8 @@ import {
   span,
   type Tone,
 } from "./line.ts";
-import { phaseText, statusSymbolOf } from "./lists.ts";
 import { type PanelContext, panelTitle } from "./overview-panels.ts";
+import { phaseText, statusSymbolOf } from "./server-table.ts";
 import { type Column, column, countCell, right, type Table, table } from "./table.ts";
 import { hasUnknownRetries } from "./verdict.ts";
 
@@ -35,8 +36,8 @@ export function serversPanel(context: PanelContext): Framed {
     span(label === leader && phase === "live" ? "leader" : "", "accent");
   const height = screen.room.servers;
   // In a single line, the servers stand side by side.
-  const isLine = height <= 1;
-  const count = isLine ? Math.floor(columns / 19) : height - (screen.isWide ? 0 : 1);
+  const isLine = height - 1 < Math.min(serversInLine(columns), state.servers.length);
+  const count = isLine ? serversInLine(columns) : height - 1;
   const rows = inView(screen.rows.servers, screen.selected, count);
   const width = isLine ? Math.floor(columns / Math.max(1, rows.length)) : columns;
   const { head, row: long } = serversTable(context, role);
@@ -51,11 +52,11 @@ export function serversPanel(context: PanelContext): Framed {
     return row === screen.selected ? highlighted([drawn], width) : drawn;
   });
   const more = state.servers.length - rows.length;
+  const term = status?.term === undefined ? "" : `${termText(status)}, `;
   const title = panelTitle(5, `${status ? "island" : serverNoun(state)}s`, [
     more > 0 && span(`${more} more`),
     status !== undefined && leaderSpan(status, columns / 3),
-    status?.config !== undefined &&
-      span(`${termText(status)}, ${quorumText(quorumOf(status))}`, "faint"),
+    status?.config !== undefined && span(term + quorumText(quorumOf(status)), "faint"),
   ]);
   if (isLine) return { title, height, lines: [line(...lines.flatMap(({ spans }) => spans))] };
   // Of the cluster's screen, as many whole paragraphs as fit.

@@ -99,3 +99,12 @@ function isSeveral(drawn: Span | string | readonly Span[]): drawn is readonly Sp
 function spanOf(drawn: Span | string): Span {
   return typeof drawn === "string" ? span(drawn) : drawn;
 }
+
+export const unknown = span("-", "faint");
+
+/** Draws one of `paths`. A narrow window leaves the namespace out if all are in the default one. */
+export function nameCell(windowWidth: number, paths: readonly string[]): (path: string) => Span {
+  const prefix = "default/";
+  const isBare = windowWidth < 60 && paths.every((path) => path === "" || path.startsWith(prefix));
+  return (path) => span(isBare ? path.slice(prefix.length) : path, "strong");
+}

@@ -4,7 +4,7 @@ import { isFromOldServer, mayHideFailures } from "../../cli/queue/queue-output.t
 import type { QueueProblem } from "../../cli/queue/queue-problems.ts";
 import { islandProblems } from "../../features/islands/api/island-health.ts";
 import { queueId, type Snapshot } from "../source/dashboard-source.ts";
-import { joinedViews } from "../view-model/first-screen.ts";
+import { joinedViews } from "../view-model/islands.ts";
 import { type DashboardState, focused, serverNowMs } from "../view-model/state.ts";
 import { stuckItemsOf } from "../view-model/stuck-rows.ts";
 import { type Line, line, type RenderContext, span } from "./line.ts";

@@ -74,6 +74,16 @@ test("a release takes the lease away and throws away what it staged", async () =
   expect(status).toMatchObject({ held: false, version: 0 });
 });
 
+test("a lease that has expired is not reported as released", async () => {
+  const { engine, clock, source } = made();
+  const lease = await engine.acquire({ key: "orders", owner: "crashed", ttlSeconds: 5 });
+  await clock.advance(6_000);
+  const row = sampleLease(0, { ...lease, acquiredAtUnix: 0, remainingMs: 1 });
+  expect(await source.act({ kind: "release", lease: row }, signal)).toBe(
+    "nothing was changed: that lease of default/orders had ended",
+  );
+});
+
 test("a release with an old token is refused: somebody else has the key by now", async () => {
   const { engine, source } = made();
   const old = await engine.acquire({ key: "orders", owner: "web-7" });

@@ -1,9 +1,9 @@
 /** A dashboard of the three islands eu, us and ap. */
 import type { IslandsStatus } from "../../../src/api/islands.ts";
 import type { Snapshot } from "../../../src/tui/source/dashboard-source.ts";
-import { screenReaderLines } from "../../../src/tui/view/screen-reader.ts";
 import { pollRequest, requestKeyOf } from "../../../src/tui/view-model/polls.ts";
 import type { DashboardState } from "../../../src/tui/view-model/state.ts";
+import { screenReaderLines } from "./drawing.ts";
 import { DashboardDriver } from "./driver.ts";
 import { sampleLease, sampleNowMs, sampleSnapshot } from "./sample-data.ts";
 

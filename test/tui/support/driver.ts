@@ -1,7 +1,6 @@
 import type { OverviewLease } from "../../../src/api/observation.ts";
 import type { Detail } from "../../../src/tui/source/dashboard-source.ts";
 import { lineText, unicodeGlyphs } from "../../../src/tui/view/line.ts";
-import { screenLines } from "../../../src/tui/view/screen.ts";
 import { pollRequest, requestKeyOf } from "../../../src/tui/view-model/polls.ts";
 import { reduce } from "../../../src/tui/view-model/reduce.ts";
 import { selectedRow } from "../../../src/tui/view-model/rows.ts";
@@ -12,6 +11,7 @@ import {
   initialState,
   type KeyPress,
 } from "../../../src/tui/view-model/state.ts";
+import { screenLines } from "./drawing.ts";
 import { sampleLease, sampleNowMs, sampleSnapshot } from "./sample-data.ts";
 
 /** Feeds events to the reducer one at a time and records the effects. */

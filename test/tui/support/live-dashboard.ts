@@ -10,7 +10,8 @@ import { DashboardDriver } from "./driver.ts";
 const { signal } = new AbortController();
 
 export function liveDashboard(lockd: Lockd, writable = true, clock?: Pick<Clock, "wallMs">) {
-  const source = lockdSource(lockd, { mode: "inline", store: "mem://", version: undefined });
+  const info = { mode: "inline", store: "mem://", version: undefined } as const;
+  const source = lockdSource(lockd, info, clock && (() => clock.wallMs()));
   const driver = new DashboardDriver({ writable });
   if (clock) driver.dispatch({ kind: "tick", nowMs: clock.wallMs() });
   const notices: (string | undefined)[] = [];
@@ -39,5 +40,5 @@ export function liveDashboard(lockd: Lockd, writable = true, clock?: Pick<Clock,
     }
     return driver.screen;
   };
-  return { driver, notices, type };
+  return { driver, notices, type, source, poll };
 }

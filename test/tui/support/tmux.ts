@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "../../support/until.ts";
+import { checkedScreen } from "./checked-screen.ts";
 
 export interface TerminalSize {
   readonly columns: number;
@@ -42,7 +43,7 @@ export class Terminal {
 
   /** The text on the screen. */
   screen(): string {
-    return this.#tmux("capture-pane", "-p");
+    return checkedScreen(this.#tmux("capture-pane", "-p"));
   }
 
   /** The screen with its style escape sequences. */

@@ -45,10 +45,10 @@ describe("details", () => {
     const copies = () => driver.asked().map((effect) => effect.kind === "copy" && effect.text);
     expect(copies()).toEqual([sampleLease(0).key, sampleLease(0).leaseId]);
     driver
-      .press("enter")
+      .press("down", "enter")
       .answer(sampleKeyDetail("x", ["{", "}"]))
       .type("yY");
-    expect(copies()).toEqual([sampleLease(0).key, "{\n}"]);
+    expect(copies()).toEqual([sampleLease(1).key, "{\n}"]);
     const empty = new DashboardDriver().type("2y");
     expect(empty.asked()).toEqual([]);
     expect(empty.state.notice?.text).toBe("nothing to copy");

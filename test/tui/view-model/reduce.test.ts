@@ -211,6 +211,6 @@ describe("filter and commands", () => {
   test(":key opens any key, in the given namespace", () => {
     const driver = new DashboardDriver().type(":key billing:a/b").press("enter");
     const subject = { kind: "key", namespace: "billing", key: "a/b" };
-    expect(driver.asked()).toEqual([{ kind: "detail", server: 0, subject }]);
+    expect(driver.asked()).toMatchObject([{ kind: "detail", server: 0, subject }]);
   });
 });

@@ -61,7 +61,8 @@ export function leaderTrouble(status: IslandsStatus): "does not respond" | "has 
 /** `term 3`, or `term 3, does not respond`. */
 export function termText(status: IslandsStatus): string {
   const trouble = leaderTrouble(status);
-  return `term ${status.term}${trouble === undefined ? "" : `, ${trouble}`}`;
+  const term = status.term === undefined ? "no term" : `term ${status.term}`;
+  return `${term}${trouble === undefined ? "" : `, ${trouble}`}`;
 }
 
 export function majorityOf(voters: readonly unknown[]): number {

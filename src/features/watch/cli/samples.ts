@@ -1,4 +1,4 @@
-/** The sample keys, leases and messages of `lockd dev`, and the load on its sample queue. */
+/** The sample keys, leases and messages of `lockd dev`, and the load on its sample queues. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Lockd, LockdCall } from "../../../api/lockd.ts";
 import type { Delivery, EnqueueRequest } from "../../../api/queues.ts";
@@ -25,6 +25,10 @@ const backlogOptions = {
   owner: "resizer",
   payloadContentType: "application/json",
 };
+
+/** This queue's workers keep up: each step sends a job, and one of them does it at once. */
+const healthyQueue = "demo-receipts";
+const healthyWorkers = 3;
 
 const json = (value: unknown): Buffer => Buffer.from(JSON.stringify(value));
 
@@ -84,22 +88,46 @@ async function repeat(everyMs: number, signal: AbortSignal, step: () => Promise<
   }
 }
 
-/** Starts a backlog that grows and drains, again and again, until `signal` aborts. */
-export async function startBacklog(lockd: Lockd, namespace: string, signal: AbortSignal) {
+/** Starts a backlog that grows and drains, and a queue without one, until `signal` aborts. */
+export async function startSampleLoad(lockd: Lockd, namespace: string, signal: AbortSignal) {
   // A queue with a failure comes first on the dashboard, which therefore plots this one.
   const queue = { ...backlogOptions, namespace };
   await addDeadLetter(lockd, queue, { image: "lamp.png" }, "the image is damaged");
   void repeat(stepMs, signal, backlogSteps(lockd, namespace, { signal }));
+  void repeat(stepMs, signal, healthySteps(lockd, namespace, { signal }));
+}
+
+/** With the highest priority, a sample worker gets to no job of the user. */
+const sampleJob = { priority: 100, attributes: { sample: true } };
+
+function isSample({ attributes }: Pick<Delivery, "attributes">): boolean {
+  return attributes.sample === true;
+}
+
+/** Returns a function that sends one job, and does up to two, so that it catches up after a pause. */
+export function healthySteps({ queues }: Lockd, namespace: string, call: LockdCall = {}) {
+  const address = { namespace, queue: healthyQueue };
+  const job = { ...address, ...sampleJob, payloadContentType: "application/json" };
+  let step = 0;
+  return async (): Promise<void> => {
+    step += 1;
+    const owner = `printer-${(step % healthyWorkers) + 1}`;
+    const { pendingCandidates } = await queues.stats(address, call);
+    if (pendingCandidates < sampleJobsMax) await queues.enqueue(job, json({ order: step }), call);
+    const request = { ...address, owner, pageSize: 2, waitSeconds: -1 };
+    for (const delivery of await queues.dequeue(request, call)) {
+      if (isSample(delivery)) await queues.ack(delivery, call);
+      else await queues.nack({ ...delivery, intent: "unseen" }, call);
+    }
+  };
 }
 
 /** Returns a function that takes one step: its worker ends a job, and takes the next. */
 export function backlogSteps(lockd: Lockd, namespace: string, call: LockdCall = {}) {
   const { queues, observation } = lockd;
   const address = { namespace, queue: backlogOptions.queue };
-  // With the highest priority, the worker gets to no job of the user.
-  const job = { ...backlogOptions, namespace, priority: 100, attributes: { sample: true } };
+  const job = { ...backlogOptions, ...sampleJob, namespace };
   const payload = json({ image: "lamp.png" });
-  const isSample = ({ attributes }: Pick<Delivery, "attributes">) => attributes.sample === true;
   let step = 0;
   let running: readonly Delivery[] = [];
   return async (): Promise<void> => {
@@ -111,7 +139,7 @@ export function backlogSteps(lockd: Lockd, namespace: string, call: LockdCall = 
     const isRush = step < rushSteps;
     if (isRush || ready === 0) step = (step + 1) % (rushSteps + restSteps);
     const room = sampleJobsMax - messages.length - (counts?.dead ?? 0);
-    // One job keeps the drained queue on the screen.
+    // The drained queue gets as many jobs as its worker does.
     const arrivals = Math.max(0, Math.min(room, isRush ? 2 : ready === 0 ? 1 : 0));
     for (let at = 0; at < arrivals; at += 1) await queues.enqueue(job, payload, call);
     for (const delivery of finished) await queues.ack(delivery, call);

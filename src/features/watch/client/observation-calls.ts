@@ -19,7 +19,7 @@ const changesOptions = {
   queue: "queue",
   txnId: "text",
   after: "text",
-  fromVersion: "any",
+  fromVersion: "decimal",
 } as const satisfies OptionKinds<Omit<ChangesRequest, "slotWaiter">>;
 
 const overviewOptions = {
@@ -41,15 +41,20 @@ export const observationSignatures = {
 
 export function observationOf(client: ClientBase): ObservationApi {
   return {
-    overview: async (r = {}, o) =>
-      await client.lockd.observation.overview(r, transportOptions(client, o)),
+    overview: async (request = {}, options) =>
+      await client.lockd.observation.overview(request, transportOptions(client, options)),
 
-    async *events(r = {}, o) {
-      const { signal, correlationId } = transportOptions(client, o);
-      const { onInterruption } = callOptions(o);
+    async *events(given = {}, options) {
+      const { signal, correlationId } = transportOptions(client, options);
+      const { onInterruption } = callOptions(options);
       // A key, prefix or queue is in the client's namespace unless it says otherwise.
-      const isAddress = (r.key ?? r.prefix ?? r.queue) !== undefined;
-      const request = isAddress ? { ...r, namespace: r.namespace ?? client.namespace } : r;
+      const isAddress = (given.key ?? given.prefix ?? given.queue) !== undefined;
+      const addressed = isAddress
+        ? { ...given, namespace: given.namespace ?? client.namespace }
+        : given;
+      // An untyped program may leave the version out by `isResumed && version`.
+      const isFalse = (given.fromVersion as unknown) === false;
+      const request = isFalse ? { ...addressed, fromVersion: undefined } : addressed;
       const closing = new AbortController();
       const forget = client.atClose(async () => closing.abort(closedError()));
       try {

@@ -1,6 +1,10 @@
-/** The load of `lockd dev` on its sample queue. */
+/** The load of `lockd dev` on its sample queues. */
 import { expect, onTestFinished, test } from "vitest";
-import { backlogSteps, sampleJobsMax } from "../../../../src/features/watch/cli/samples.ts";
+import {
+  backlogSteps,
+  healthySteps,
+  sampleJobsMax,
+} from "../../../../src/features/watch/cli/samples.ts";
 import { testEngine } from "../../../support/test-engine.ts";
 
 const address = { namespace: "sample", queue: "demo-images" };
@@ -64,3 +68,23 @@ test.for([0, 100])(
     if (priority === 0) expect(lengths.at(-1)).toBe(2);
   },
 );
+
+test("the healthy queue is empty after each step, and bounded while it is paused", async () => {
+  const { engine } = demo();
+  const receipts = { namespace: "sample", queue: "demo-receipts" };
+  const step = healthySteps(engine, receipts.namespace);
+  const after = async (steps: number) => {
+    for (let at = 0; at < steps; at += 1) {
+      await step().catch((error) => expect(error).toMatchObject({ code: "waiting" }));
+    }
+    return await engine.queues.stats({ ...receipts, withWorkers: true });
+  };
+  expect(await after(5)).toMatchObject({ pendingCandidates: 0, workers: 3 });
+  await engine.queues.configure({ ...receipts, paused: true });
+  expect(await after(sampleJobsMax + 5)).toMatchObject({ pendingCandidates: sampleJobsMax });
+  await engine.queues.configure({ ...receipts, paused: false });
+  const { messageId } = await engine.queues.enqueue(receipts, Buffer.from("mine"));
+  await after(sampleJobsMax + 5);
+  const { messages } = await engine.observation.messages(receipts);
+  expect(messages).toMatchObject([{ messageId, state: "ready", attempts: 0 }]);
+});
