@@ -1,4 +1,4 @@
-/** The architecture page names what the source tree has. */
+/** The architecture page names what the source tree has, and the tests' README their folders. */
 import { readdirSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -27,4 +27,10 @@ test("every folder of src and of the engine is described", () => {
 test("every composing file is named", () => {
   const names = composingFiles.map((file) => `\`${path.posix.relative("src", file)}\``);
   expect(names.filter((name) => !page.includes(name))).toEqual([]);
+});
+
+test("the table of the tests' README lists exactly their folders", () => {
+  const firstColumn = all.get("test/README.md")?.match(/^\|[^|]*/gm) ?? [];
+  const listed = firstColumn.join("").match(/(?<=`)[\w-]+(?=\/`)/g);
+  expect(listed?.toSorted()).toEqual(foldersIn("test").toSorted());
 });

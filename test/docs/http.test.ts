@@ -144,6 +144,26 @@ test.each(["expired", "unreachable"])("the lock is renewed until it is %s", asyn
   expect((await running.ended).stderr).toMatch(/RuntimeError: lost the lease of report\n$/);
 });
 
+test("the lock counts on the time that is granted, whatever the client's date", async () => {
+  // The manual clock is years behind that of Python.
+  const { url } = await serverOnManualClock();
+  const [definitions] = locking.split("\nwith lock(");
+  const program = `${definitions}
+now, pauses, wait = 0, [], threading.Event.wait
+time.monotonic = lambda: now
+threading.Event.wait = lambda event, timeout=None: pauses.append(timeout) or wait(event, timeout)
+with lock("report", "web-1", ttl=4 * 3600) as (token, check):
+    while not any(pauses): time.sleep(0.01)
+    now = 29 * 60
+    check()
+    print("renews after", round(max(filter(None, pauses)) / 60), "min")
+    now = 30 * 60
+`;
+  const { stdout, stderr } = await startWorker(url, program).ended;
+  expect(stdout).toBe("renews after 5 min\n");
+  expect(stderr).toMatch(/RuntimeError: lost the lease of report\n$/);
+});
+
 /** The default from Python 3.13 on. */
 const withStrictTls = `${withTls}tls.verify_flags |= ssl.VERIFY_X509_STRICT\n`;
 

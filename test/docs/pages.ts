@@ -18,7 +18,8 @@ export function pages(): Map<string, string> {
     ...below("deploy"),
     ...below("src/features"),
   ];
-  files.push(...below("examples"), "bench/README.md", "devenv/README.md", "test/sim/README.md");
+  files.push(...below("examples"), "bench/README.md", "devenv/README.md");
+  files.push("test/README.md", "test/sim/README.md");
   return new Map(files.map((file) => [file, readFileSync(path.join(root, file), "utf8")]));
 }
 

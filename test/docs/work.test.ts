@@ -1,8 +1,9 @@
 /**
- * The transactions of docs/guides/queues.md and docs/guides/run.md run, and do what the pages say.
+ * The recipes for `lockd work` and for a run's transaction do what their pages say.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Sandbox } from "../e2e/sandbox.ts";
+import { pages } from "./pages.ts";
 import { recipe } from "./recipe.ts";
 
 let sandbox: Sandbox;
@@ -35,4 +36,15 @@ test("work: a command that hangs becomes a dead letter", async () => {
 test("work: a dead letter shows what its command wrote to stderr", async () => {
   const { stderr } = await sandbox.runScript(recipe("guides/queues.md", "Why a command failed"));
   expect(stderr).toMatch(/last error:\n {2}detail: exit status 1\n {2}stderr: cat: .*missing\.csv/);
+});
+
+test("work: the cron recipe for a queue with a rate does every job", async () => {
+  const page = pages().get("docs/reference/queues.md") ?? "";
+  const [, command] = /^\| cron, .*rate.*? \| `(.*?)`/m.exec(page) ?? [];
+  const { code, stdout, stderr } = await sandbox.runScript(`
+    printf '#!/bin/sh\\ncat\\n' >handle.sh; chmod +x handle.sh
+    for job in a b c d; do lockd enqueue jobs -d $job >&2; done
+    lockd queue set jobs --rate 100/m >&2
+    ${command}`);
+  expect([code, stdout], stderr).toEqual([0, "abcd"]);
 });

@@ -70,6 +70,11 @@ test("the README installs the packed file, and the command needs neither it nor 
   expect(user.run(`${command} run k -- /bin/echo held`).stdout).toBe("held\n");
 });
 
+test("on Node.js 20 the README installs the library without a warning", () => {
+  const [install] = readmeBlock("sh", "node app.mts").split("\n");
+  expect(user.run(`cp ${file} lockd.tgz && ${install}`).stderr).toBe("");
+});
+
 test("the installed server sends its OpenAPI file", () => {
   const ask = `http.get({ socketPath: "s", path: "/openapi.json" }, async (reply) =>
     console.log(JSON.parse(Buffer.concat(await reply.toArray())).openapi));`;
