@@ -13,7 +13,7 @@ const { root } = setup;
 const inputs = ["bin", "scripts", "src", "package.json", "package-lock.json", "tsconfig.json"];
 
 /** Development packages that the build does not use; they are most of the download. */
-const onlyForTests = /^(@biomejs\/biome|fast-check|node|npm-run-all2|vitest)$/;
+const onlyForTests = /^(@biomejs\/biome|@typescript\/native|fast-check|node|npm-run-all2|vitest)$/;
 
 const has = (file) => fs.existsSync(path.join(root, file));
 const hasBuildTools = has("node_modules/esbuild") && has("node_modules/typescript");

@@ -76,7 +76,7 @@ export function parseJson(text: string, names: readonly string[]): unknown {
   if (![...values.values()].some((value) => value instanceof JsonText)) return plain;
   // Each of these fields now holds its original JSON text as a string. A reviver would be slow.
   const whole: unknown = JSON.parse(quoted + text.slice(from));
-  for (const open = [whole]; open.length > 0; ) {
+  for (const open = [whole]; open.length > 0;) {
     const one = open.pop();
     if (typeof one !== "object" || one === null) continue;
     for (const child of Array.isArray(one) ? one : Object.values(one)) open.push(child);
@@ -101,7 +101,7 @@ function patternOf(names: readonly string[]): RegExp {
 /** The text of each field of a valid JSON object; of duplicates, the last. */
 export function fieldTexts(json: string, { keepsSpace = false } = {}): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
-  for (let at = json.indexOf('"'); at !== -1; ) {
+  for (let at = json.indexOf('"'); at !== -1;) {
     const nameEnd = stringEnd(json, at);
     const begin = json.indexOf(":", nameEnd) + 1;
     const { compact, end } = valueAt(json, begin);

@@ -164,7 +164,7 @@ export class Scenario {
   /** The states of the outcome rows whose ids follow `after`. */
   async rows(after?: string): Promise<Map<string, Outcome>> {
     const all = new Map<string, Outcome>();
-    for (let last = after; ; ) {
+    for (let last = after; ;) {
       const page = await this.adapter.rows(last);
       if (page.length === 0) return all;
       for (const { txnId, state } of page) {

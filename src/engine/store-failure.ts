@@ -117,7 +117,7 @@ export async function* scanPages(
   { limit, after }: PageOptions,
   pacer?: Pacer,
 ): AsyncGenerator<readonly NamedObject[]> {
-  for (let from = after; ; ) {
+  for (let from = after; ;) {
     const { objects, more } = await callStore(() => store.scan(prefix, { limit, after: from }));
     yield objects;
     from = objects.at(-1)?.name;

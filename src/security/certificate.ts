@@ -184,7 +184,7 @@ function childrenOf(element: DerElement | undefined): DerElement[] {
 /** The DER elements that follow each other in `bytes`, up to the first that is malformed. */
 function elementsOf(bytes: Buffer): DerElement[] {
   const elements: DerElement[] = [];
-  for (let at = 0; at + 2 <= bytes.length; ) {
+  for (let at = 0; at + 2 <= bytes.length;) {
     const first = bytes.readUInt8(at + 1);
     const lengthBytes = first < 0x80 ? 0 : first - 0x80;
     const from = at + 2 + lengthBytes;

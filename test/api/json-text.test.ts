@@ -57,8 +57,8 @@ describe("fields of a larger value", () => {
     ),
   }));
 
-  test("named fields keep their spelling, whatever surrounds them", () => {
-    fc.assert(
+  test("named fields keep their spelling, whatever surrounds them", async () => {
+    await fc.assert(
       fc.property(tree, tree, tree, (free, e, other) => {
         const text = `{"list":[{"free": ${free} ,"n":1}],"other":"free\\":1","e":${e}}`;
         const parsed = parseJson(text, names) as { list: [{ free: unknown }]; e: unknown };

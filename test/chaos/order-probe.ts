@@ -10,8 +10,7 @@ import { unpacked } from "../../src/features/sql/client/postgres/packed-rows.ts"
  * of the outbox are `claimed`, and after `forwarded` they are in their queue, but not yet deleted.
  */
 export type Step =
-  | ("statement" | "row" | "prepared" | "committed" | "reported")
-  | ("claimed" | "forwarded");
+  ("statement" | "row" | "prepared" | "committed" | "reported") | ("claimed" | "forwarded");
 
 export type ProbeEvent =
   | { readonly kind: "step" | "stopped"; readonly step: Step; readonly txnId: string }

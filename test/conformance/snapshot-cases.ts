@@ -14,7 +14,7 @@ function put(name: string, text: string): WriteBatch[number] {
 async function textsIn(snapshot: Snapshot, prefix: string): Promise<Record<string, string>> {
   const texts: Record<string, string> = {};
   let after: string | undefined;
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = await snapshot.scan(prefix, { after, limit: 3 });
     for (const { name, bytes } of page.objects) texts[name] = Buffer.from(bytes).toString();
     after = page.objects.at(-1)?.name;

@@ -39,7 +39,7 @@ export async function allChanges(
 ): Promise<{ objects: NamedObject[]; cursor: string | undefined }> {
   const objects: NamedObject[] = [];
   let cursor = since;
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = await store.changesSince?.(cursor, limit);
     expect(page?.objects.length ?? 0).toBeLessThanOrEqual(limit);
     objects.push(...(page?.objects ?? []));

@@ -211,7 +211,7 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       for (const limit of [1, 2, 3, 1000]) {
         const found: string[] = [];
         let after: string | undefined;
-        for (let more = true; more; ) {
+        for (let more = true; more;) {
           const options = after === undefined ? { limit } : { after, limit };
           const page = await store.list(prefix, options);
           const scanned = await store.scan(prefix, options);
@@ -248,7 +248,7 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       const doomed = names.filter((name) => !kept.includes(name));
       await Promise.all(doomed.map((name) => store.apply([{ kind: "delete", name, when: any }])));
       const pages: (readonly string[])[] = [];
-      for (let more = true, after = prefix; more; ) {
+      for (let more = true, after = prefix; more;) {
         const page = await store.list(prefix, { after, limit: 1 });
         pages.push(page.names);
         after = page.names.at(-1) ?? after;

@@ -33,9 +33,9 @@ test("a known test vector is encoded correctly", () => {
   expect(encodeXid(bytes)).toBe("9m4e2mr0ui3e8a215n4g");
 });
 
-test("any 12 bytes come back, in the right form, and sort as their bytes do", () => {
+test("any 12 bytes come back, in the right form, and sort as their bytes do", async () => {
   const twelve = fc.uint8Array({ minLength: 12, maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(twelve, twelve, (a, b) => {
       const textA = encodeXid(a);
       const textB = encodeXid(b);

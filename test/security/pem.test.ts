@@ -17,12 +17,12 @@ test("blocks are written in lines of 64, headers first, with nothing between the
   expect(text.endsWith("-----END OTHER-----\n")).toBe(true);
 });
 
-test("any bytes come back as they were written", () => {
+test("any bytes come back as they were written", async () => {
   const property = fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
     const written = [{ label: "A", headers: {}, bytes: Buffer.from(bytes) }];
     expect(parsePem(formatPem(written), "f")).toEqual(written);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test.each([

@@ -84,7 +84,7 @@ test("every JSON body is scanned before it is parsed, also packed or in UTF-16",
   }
 });
 
-test("the scan finds the namespace wherever the chunks are cut", () => {
+test("the scan finds the namespace wherever the chunks are cut", async () => {
   const bodies = fc.tuple(fc.jsonValue(), fc.string({ unit: "grapheme" }), fc.nat(40));
   const property = fc.property(bodies, ([other, namespace, size]) => {
     const seen: string[] = [];
@@ -97,7 +97,7 @@ test("the scan finds the namespace wherever the chunks are cut", () => {
     }
     expect(seen).toEqual([namespace]);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 describe("a text that is too long is refused in every field", () => {

@@ -51,14 +51,14 @@ function expiredKeysIn({ objects }: StoreContent): readonly string[] {
 
 async function contentOf(store: Store): Promise<StoreContent> {
   const objects: { name: string; bytes: Uint8Array }[] = [];
-  for (let after: string | undefined, more = true; more; ) {
+  for (let after: string | undefined, more = true; more;) {
     const page = await store.scan("", pageOf(after));
     objects.push(...page.objects);
     after = page.objects.at(-1)?.name;
     more = page.more;
   }
   const streams: string[] = [];
-  for (let after: string | undefined, more = true; more; ) {
+  for (let after: string | undefined, more = true; more;) {
     const page = await store.listStreams("", pageOf(after));
     streams.push(...page.names);
     after = page.next;

@@ -202,7 +202,7 @@ describe("on a file system of our own", () => {
       await put(store, "kept", "before");
       const ballast = path.join(directory, "ballast");
       writeFileSync(ballast, "");
-      for (let free = true; free; ) {
+      for (let free = true; free;) {
         try {
           writeFileSync(ballast, Buffer.alloc(64 * 1024), { flag: "a" });
         } catch {

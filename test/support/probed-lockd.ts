@@ -2,13 +2,7 @@ import type { BodyIn, Lockd, LockdCall } from "../../src/api/lockd.ts";
 import type { TransportCall } from "../../src/api/transport-call.ts";
 
 type Facet =
-  | "queues"
-  | "queries"
-  | "attachments"
-  | "observation"
-  | "transactions"
-  | "backups"
-  | "revocations";
+  "queues" | "queries" | "attachments" | "observation" | "transactions" | "backups" | "revocations";
 export type Verb = Exclude<keyof Lockd, "close" | Facet>;
 
 export interface ProbedCall {

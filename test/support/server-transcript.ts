@@ -103,7 +103,7 @@ function send(url: string, { head, body, until }: RawRequest): Promise<string> {
     const limit = setTimeout(() => {
       socket.destroy(new Error(`no end of the answer to ${head}${Buffer.concat(received)}`));
     }, responseMsMax);
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       received.push(chunk);
       if (until !== undefined && Buffer.concat(received).includes(until)) socket.end();
     });

@@ -79,7 +79,7 @@ export function layOut<Column extends ColumnShape>(
 function grow(sized: readonly Sized<ColumnShape>[], room: number): void {
   const roomIn = ({ column, width }: Sized<ColumnShape>) => (column.widthMax ?? Infinity) - width;
   let growing = sized.filter(({ column }) => column.grow);
-  for (let free = room; free > 0 && growing.length > 0; ) {
+  for (let free = room; free > 0 && growing.length > 0;) {
     const weight = growing.reduce((sum, { column }) => sum + (column.grow ?? 0), 0);
     const before = free;
     for (const one of growing) {

@@ -128,8 +128,7 @@ export interface AttachmentInfo {
 
 /** If both id and name are given, both must match. */
 export type AttachmentSelector =
-  | { id: string; name?: string | undefined }
-  | { id?: string | undefined; name: string };
+  { id: string; name?: string | undefined } | { id?: string | undefined; name: string };
 
 /** An attachment to stage. */
 export interface AttachOptions {

@@ -13,11 +13,7 @@ import { releaseLease } from "./release.ts";
  * - `repeated commit`: the program asks for a plain commit again, which has followed a failure.
  */
 export type ReleaseKind =
-  | "rollback"
-  | "unchanged"
-  | "meant commit"
-  | "plain commit"
-  | "repeated commit";
+  "rollback" | "unchanged" | "meant commit" | "plain commit" | "repeated commit";
 
 /** True if the release of this session or of another one commits whatever is staged. */
 export function hasUnguardedChanges(inTransaction: readonly OpenSession[]): boolean {

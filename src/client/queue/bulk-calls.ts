@@ -130,7 +130,7 @@ export async function* deadLetterSteps(
   change: (cursor: string | undefined) => Promise<DeadLetterChange>,
 ): AsyncGenerator<DeadLetterChange> {
   let cursor: string | undefined;
-  for (let hasMore = true; hasMore; ) {
+  for (let hasMore = true; hasMore;) {
     const step = await change(cursor);
     yield step;
     cursor = step.cursor;

@@ -61,12 +61,7 @@ export interface NewMessage extends Omit<EnqueueOptions, "namespace" | "txnId" |
 
 /** Fields that are the same as in the protocol. */
 type CommonField =
-  | "namespace"
-  | "queue"
-  | "messageId"
-  | "attempts"
-  | "maxAttempts"
-  | "payloadBytes";
+  "namespace" | "queue" | "messageId" | "attempts" | "maxAttempts" | "payloadBytes";
 
 /** The message that was stored. */
 export interface EnqueueResult extends Pick<protocol.EnqueueResult, CommonField> {

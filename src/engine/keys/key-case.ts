@@ -98,7 +98,7 @@ export class KeyCases {
   /** A record does not say how its key was spelled, so any letter may have been a capital. */
   async #refuseKeysWithLetters(namespace: string): Promise<void> {
     const prefix = recordName(namespace, "");
-    for (let after: string | undefined, more = true; more; ) {
+    for (let after: string | undefined, more = true; more;) {
       const page = await callStore(() => this.#store.list(prefix, { after, limit: listLimitMax }));
       const keys = page.names.map((name) => name.slice(prefix.length));
       const key = keys.find((one) => /[a-z]/.test(one) && !isInternalKey(one));

@@ -70,7 +70,7 @@ export class KeyRetention {
     let count = 0;
     for (const [namespace, { names, hadState }] of collected) {
       if (hadState) await this.#updateIndex(namespace);
-      for (const left = [...names]; left.length > 0; ) {
+      for (const left = [...names]; left.length > 0;) {
         // Damaged floors must not end the sweep. The acquire of any new key reports them.
         const deleting = this.#delete(namespace, left.splice(-deletionsMax));
         count += (await deleting.catch(undefinedIfDamaged)) ?? 0;

@@ -105,7 +105,7 @@ function nextInZone(
   let localMs = earliestLocalTime(offsetAt, afterMs);
   // The second pass of a doubled time comes after the first pass of later ones.
   let repeatedMs = Number.POSITIVE_INFINITY;
-  for (let jumps = 0; jumps < jumpsMax; ) {
+  for (let jumps = 0; jumps < jumpsMax;) {
     localMs = nextLocal(localMs);
     const [firstMs, secondMs] = instantsOf(offsetAt, localMs);
     if (firstMs === undefined) {

@@ -117,7 +117,7 @@ class BufferedFileWriter {
 
   /** Resolves when ready for the next chunk. @throws the error of an earlier write */
   async add(chunk: Uint8Array): Promise<void> {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const take = Math.min(chunk.length - at, writeBytes - this.#filled);
       this.#buffer.set(chunk.subarray(at, at + take), this.#filled);
       this.#filled += take;
@@ -153,7 +153,7 @@ class BufferedFileWriter {
   }
 
   async #write(bytes: Uint8Array): Promise<void> {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const { bytesWritten } = await this.#handle.write(bytes, at, bytes.length - at);
       at += bytesWritten;
     }

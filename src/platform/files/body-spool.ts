@@ -72,7 +72,7 @@ export function fileBody(
     replayable: true,
     size,
     async *[Symbol.asyncIterator]() {
-      for (let position = 0; position < size; ) {
+      for (let position = 0; position < size;) {
         const length = Math.min(readBytes, size - position);
         const buffer = Buffer.allocUnsafe(length);
         const { bytesRead } = await file.read(buffer, 0, length, position);

@@ -134,7 +134,7 @@ export function openThread(
   const threads = process.getBuiltinModule("node:worker_threads");
   const execArgv = threadFlags();
   const worker = new threads.Worker(file, { workerData, transferList, resourceLimits, execArgv });
-  worker.on("error", (error) => onDeath(error.message));
+  worker.on("error", (error: Error) => onDeath(error.message));
   worker.on("exit", (code) => onDeath(`it ended with code ${code}`));
   return worker;
 }

@@ -3,9 +3,9 @@ import { githubEnvLines, isEvaluated } from "../../../src/cli/output/eval-output
 import { readGithubEnv } from "../../support/github-env.ts";
 import { fc } from "../../support/seeded-fc.ts";
 
-test("any value arrives unchanged, and sets no other variable", () => {
+test("any value arrives unchanged, and sets no other variable", async () => {
   const unit = fc.constantFrom("\n", "\r", "END", "_", "<<", "=", "B", '"', " ", "\u2028");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit }), (value) => {
       const text = githubEnvLines([["A", value], ["N", 7], ["UNSET"]]);
       expect(readGithubEnv(text)).toEqual({ A: value, N: "7", UNSET: "" });

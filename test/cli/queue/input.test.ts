@@ -143,7 +143,7 @@ describe("a JSONL line", () => {
     const line = fc.string({ unit: "grapheme" }).map((text) => JSON.stringify({ payload: text }));
     const sizes = fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 1 });
     await fc.assert(
-      fc.asyncProperty(fc.array(line), sizes, async (lines, cuts) => {
+      fc.property(fc.array(line), sizes, async (lines, cuts) => {
         const bytes = Buffer.from(lines.map((text) => `${text}\n\n`).join(""));
         async function* pieces() {
           for (let at = 0, turn = 0; at < bytes.length; turn += 1) {

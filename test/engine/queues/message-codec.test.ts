@@ -98,8 +98,8 @@ function plainJson<Value>(value: Value): Value {
 }
 
 describe("message codec", () => {
-  test("any message round-trips, and `readSchedule` agrees with it", () => {
-    fc.assert(
+  test("any message round-trips, and `readSchedule` agrees with it", async () => {
+    await fc.assert(
       fc.property(messages, (message) => {
         const bytes = encodeMessage(message, "00000000000000000040");
         const decoded = decodeMessage("m/x", bytes);
@@ -112,8 +112,8 @@ describe("message codec", () => {
     );
   });
 
-  test("a flipped bit is found wherever it is", () => {
-    fc.assert(
+  test("a flipped bit is found wherever it is", async () => {
+    await fc.assert(
       fc.property(messages, fc.nat(), (message, at) => {
         const bytes = Buffer.from(encodeMessage(message, "00000000000000000040"));
         const bit = at % (bytes.length * 8);
@@ -127,8 +127,8 @@ describe("message codec", () => {
     );
   });
 
-  test("a newer format version is refused, and the error says so", () => {
-    const [message] = fc.sample(messages, 1);
+  test("a newer format version is refused, and the error says so", async () => {
+    const [message] = await fc.sample(messages, { numRuns: 1 });
     if (message === undefined) throw new Error("no sample");
     const bytes = Buffer.from(encodeMessage(message, "00000000000000000040"));
     bytes[2] = 9;

@@ -53,8 +53,8 @@ const step = fc.oneof(
 );
 
 describe("ready set", () => {
-  test("agrees with a sorted list, whatever happens", () => {
-    fc.assert(
+  test("agrees with a sorted list, whatever happens", async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 120 }), (steps) => {
         const set = new ReadySet();
         const model = new Model();
@@ -100,8 +100,8 @@ describe("ready set", () => {
     );
   });
 
-  test("only the oldest member of a group is a candidate, until it is gone", () => {
-    fc.assert(
+  test("only the oldest member of a group is a candidate, until it is gone", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(40), { minLength: 1, maxLength: 40 }), (numbers) => {
         const set = new ReadySet();
         const ids = [...new Set(numbers.map(idOf))];

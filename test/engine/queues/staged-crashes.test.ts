@@ -104,7 +104,7 @@ const stories: Readonly<Record<string, StoryOf>> = {
 async function drained(engine: Engine, clock: ManualClock): Promise<readonly string[]> {
   const texts: string[] = [];
   for (const queue of ["in", "out", "other"]) {
-    for (let misses = 0; misses < (queue === "out" ? 3 : 1); ) {
+    for (let misses = 0; misses < (queue === "out" ? 3 : 1);) {
       const waiting = engine.queues.dequeue({ queue, owner: "next", waitSeconds: 1 });
       const page = waiting.catch(() => []);
       await clock.advance(1_500);

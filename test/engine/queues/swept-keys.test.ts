@@ -78,7 +78,7 @@ test("a commit delayed past the window by a crash still finds its key taken", as
   expect(messagesIn()).toBe(202);
   const page = { queue, owner: "w", waitSeconds: -1, pageSize: 64 };
   const texts: string[] = [];
-  for (let taken = 0; taken < 202; ) {
+  for (let taken = 0; taken < 202;) {
     const some = await next.engine.queues.dequeue(page);
     if (some.length === 0) break;
     taken += some.length;

@@ -126,7 +126,7 @@ export class Cluster {
    */
   async until<T>(what: string, condition: () => T | Promise<T>): Promise<Exclude<T, false>> {
     const endMs = performance.now() + waitMsMax;
-    for (let cause: unknown; ; ) {
+    for (let cause: unknown; ;) {
       this.checkAlive();
       const startMs = performance.now();
       if (startMs > endMs) throw waitFailure(what, cause);

@@ -52,8 +52,8 @@ const mutated = fc
   });
 
 describe("agrees with JSON.parse and the reference", () => {
-  test("on valid and on damaged text", () => {
-    fc.assert(
+  test("on valid and on damaged text", async () => {
+    await fc.assert(
       fc.property(fc.oneof(spaced, mutated), (text) => {
         // JSON.parse works on characters; a lone surrogate is no UTF-8 text.
         fc.pre(text.isWellFormed());
@@ -68,8 +68,8 @@ describe("agrees with JSON.parse and the reference", () => {
     );
   });
 
-  test("however the bytes are cut", () => {
-    fc.assert(
+  test("however the bytes are cut", async () => {
+    await fc.assert(
       fc.property(
         spaced,
         fc.array(fc.integer({ min: 1, max: 7 }), { minLength: 1 }),

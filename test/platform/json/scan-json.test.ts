@@ -22,8 +22,8 @@ const content = fc
   .map((parts) => Buffer.from(parts.join("")));
 
 describe("steps over JSON bytes", () => {
-  it("finds the quote that ends a string, near and far, escaped or not", () => {
-    fc.assert(
+  it("finds the quote that ends a string, near and far, escaped or not", async () => {
+    await fc.assert(
       fc.property(content, fc.nat(), (bytes, cut) => {
         for (const end of [bytes.length, cut % (bytes.length + 1)]) {
           expect(closingQuoteFrom(bytes, 0, end)).toBe(closingQuote(bytes, 0, end));
@@ -33,12 +33,12 @@ describe("steps over JSON bytes", () => {
     );
   });
 
-  it("passes over a value in pieces as in one", () => {
+  it("passes over a value in pieces as in one", async () => {
     const values = fc
       .jsonValue()
       .chain((value) => fc.constantFrom(value, [value, '"\\', value], '"\\'))
       .map((value) => JSON.stringify(value));
-    fc.assert(
+    await fc.assert(
       fc.property(values, fc.integer({ min: 1, max: 7 }), (text, size) => {
         const bytes = Buffer.from(`${text},]`);
         const skip = new ValueSkip();
@@ -54,9 +54,9 @@ describe("steps over JSON bytes", () => {
     );
   });
 
-  it("cuts strings only between characters and escapes", () => {
+  it("cuts strings only between characters and escapes", async () => {
     const text = fc.array(fc.constantFrom("a", "ä", "€", "\u{1F600}", "\\n", "\\u00e4"));
-    fc.assert(
+    await fc.assert(
       fc.property(text, fc.nat(), (parts, at) => {
         const bytes = Buffer.from(parts.join(""));
         const end = at % (bytes.length + 1);
@@ -71,8 +71,8 @@ describe("steps over JSON bytes", () => {
     );
   });
 
-  it("decodes strings as JSON.parse does", () => {
-    fc.assert(
+  it("decodes strings as JSON.parse does", async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: "binary" }), (text) => {
         const json = JSON.stringify(text);
         const bytes = Buffer.from(json);
@@ -82,10 +82,10 @@ describe("steps over JSON bytes", () => {
     );
   });
 
-  it("folds case by character, so that parts fold like the whole", () => {
+  it("folds case by character, so that parts fold like the whole", async () => {
     expect(foldCase("ΟΔΟΣ Σ")).toBe("οδοσ σ");
     expect(foldCase("İI")).toBe("i\u0307i");
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ unit: "grapheme" }), fc.string({ unit: "grapheme" }), (a, b) => {
         expect(foldCase(a) + foldCase(b)).toBe(foldCase(a + b));
       }),

@@ -162,9 +162,9 @@ function outcome(run: () => Part[]): Part[] | string {
 }
 
 describe("fuzz", () => {
-  test("cuts never matter, and bodies that hold no delimiter come out as they went in", () => {
+  test("cuts never matter, and bodies that hold no delimiter come out as they went in", async () => {
     const bodies = fc.array(nasty.filter((body) => !/\r\n--b([-\r \t]|$)/.test(body)));
-    fc.assert(
+    await fc.assert(
       fc.property(bodies, fc.array(fc.nat(), { maxLength: 30 }), (given, places) => {
         const inner = given.map((body) => `--b\r\n${part("p", body)}\r\n`).join("");
         const text = `${inner}--b--\r\n`;
@@ -175,13 +175,13 @@ describe("fuzz", () => {
     );
   });
 
-  test("bodies far longer than what is joined at a cut come out as they went in", () => {
+  test("bodies far longer than what is joined at a cut come out as they went in", async () => {
     const long = fc
       .array(fc.constantFrom("x".repeat(700), "\r\n--", "\r\n-", "\r", "\r\n--c"), {
         maxLength: 12,
       })
       .map((pieces) => pieces.join(""));
-    fc.assert(
+    await fc.assert(
       fc.property(long, fc.array(fc.nat(), { maxLength: 4 }), (body, places) => {
         const text = `--b\r\n${part("p", body)}\r\n--b\r\n${part("q", "")}\r\n--b--\r\n`;
         expect(decoded(cut(text, places)).map((one) => one.bytes)).toEqual([body, ""]);
@@ -190,7 +190,7 @@ describe("fuzz", () => {
     );
   });
 
-  test("hostile bytes: any cut gives the same parts or the same refusal", () => {
+  test("hostile bytes: any cut gives the same parts or the same refusal", async () => {
     const hostile = fc
       .array(
         fc.constantFrom(
@@ -208,7 +208,7 @@ describe("fuzz", () => {
         { maxLength: 25 },
       )
       .map((pieces) => pieces.join(""));
-    fc.assert(
+    await fc.assert(
       fc.property(hostile, fc.array(fc.nat(), { maxLength: 30 }), (text, places) => {
         expect(outcome(() => decoded(cut(text, places)))).toEqual(
           outcome(() => decoded([bytes(text)])),

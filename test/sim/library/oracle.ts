@@ -66,8 +66,7 @@ export const situations = [
 ] as const;
 
 export type Situation =
-  | (typeof situations)[number]
-  | `waits of ${"blocked" | "vanished"} programs ended`;
+  (typeof situations)[number] | `waits of ${"blocked" | "vanished"} programs ended`;
 
 /** One call of the library, or one message of an `enqueueMany`. */
 export interface Call {

@@ -70,7 +70,8 @@ test("three connections read what any of them has written last", async () => {
     name: fc.constantFrom(...names),
     kind: fc.constantFrom("get", "getMany", "put", "large", "delete", "conflict"),
   });
-  for (const [at, { store: index, name, kind }] of fc.sample(step, 300).entries()) {
+  const steps = await fc.sample(step, { numRuns: 300 });
+  for (const [at, { store: index, name, kind }] of steps.entries()) {
     const store = stores[index] ?? stores[0];
     const text = String(at).padEnd(kind === "large" ? 70_000 : 0);
     if (kind === "get") expect(await read(store, name)).toBe(model.get(name));
@@ -118,7 +119,7 @@ test("a journal that the same connection replays is not hidden", () => {
   expect(textOf(cached.get("a"))).toBe("2");
 });
 
-test("batches that share a commit have the effect that they would have one by one", () => {
+test("batches that share a commit have the effect that they would have one by one", async () => {
   const step = fc.record({
     kind: fc.constantFrom("put", "put", "delete"),
     name: fc.nat(40).map((number) => `n${number}`),
@@ -144,7 +145,7 @@ test("batches that share a commit have the effect that they would have one by on
     expect(together.applyBatches(batches, () => {})).toEqual(expected);
     expect(together.scan("", undefined, 100)).toEqual(single.scan("", undefined, 100));
   });
-  fc.assert(check, { numRuns: 10 });
+  await fc.assert(check, { numRuns: 10 });
 });
 
 test("a cached record is not served once the directory has been moved", async () => {

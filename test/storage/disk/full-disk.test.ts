@@ -65,7 +65,7 @@ function renew(store: Store): Promise<unknown> {
 }
 
 async function purge(store: Store): Promise<void> {
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = await store.list("r/", { limit: 100 });
     await store.apply(page.names.map((name) => ({ kind: "delete", name, when })));
     more = page.more;

@@ -70,7 +70,7 @@ export class Guest implements Disposable {
     const kernel = startTied(this.#command(), this.#directory);
     const ended = kernel.ended.then(() => true);
     let shownBytes = 0;
-    for (let hasEnded = false; !hasEnded; ) {
+    for (let hasEnded = false; !hasEnded;) {
       hasEnded = await Promise.race([ended, sleep(pollMs, false)]);
       if (readFileSync(file("outcome"), "utf8").endsWith("\n")) kernel.kill();
       const output = readFileSync(file("output"));

@@ -11,18 +11,18 @@ import {
 import { table } from "../../../src/tui/view/table.ts";
 import { fc } from "../../support/seeded-fc.ts";
 
-test("whatever a name holds, nothing of it reaches the terminal as a command", () => {
+test("whatever a name holds, nothing of it reaches the terminal as a command", async () => {
   const hostile = "a\u001b]52;c;aGk=\u0007\u009b31m\u202e\u200bb\r\n\ttail";
   expect(clean(hostile)).toBe("a�]52;c;aGk=��31m��b���tail");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: "binary" }), (text) => {
       expect(clean(text)).not.toMatch(/[\u0000-\u001f\u007f-\u009f\u200b-\u200f\u202a-\u202e]/);
     }),
   );
 });
 
-test("a text is cut to what fits and padded to what is asked for, in cells", () => {
-  fc.assert(
+test("a text is cut to what fits and padded to what is asked for, in cells", async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: "binary", maxLength: 40 }),
       fc.integer({ min: 1, max: 30 }),

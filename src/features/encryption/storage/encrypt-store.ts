@@ -73,7 +73,7 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
         signal: options.signal,
         done,
       });
-      for (let isLast = false; !isLast; ) {
+      for (let isLast = false; !isLast;) {
         const page = await work.page(listLimitMax);
         for (const one of page.damage) damage.add(one);
         options.onProgress?.(done.records + done.bodies);

@@ -64,7 +64,7 @@ async function checkEach(checks: AsyncIterable<DecryptionCheck>, readMsMax: numb
 }
 
 async function* recordChecks(store: Store): AsyncGenerator<DecryptionCheck> {
-  for (let after: string | undefined; ; ) {
+  for (let after: string | undefined; ;) {
     const { objects, more } = await store.scan("", { after, limit: pageSize });
     for (const { bytes } of objects) yield () => refuseUnreadable(bytes);
     if (!more) return;
@@ -73,7 +73,7 @@ async function* recordChecks(store: Store): AsyncGenerator<DecryptionCheck> {
 }
 
 async function* bodyChecks(store: Store): AsyncGenerator<DecryptionCheck> {
-  for (let after: string | undefined; ; ) {
+  for (let after: string | undefined; ;) {
     const { names, next } = await store.listStreams("", { after, limit: pageSize });
     for (const name of names) {
       yield async (isLate) => {

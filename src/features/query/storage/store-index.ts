@@ -234,7 +234,7 @@ export class StoreIndex implements NamespaceIndex {
     let since = await terms.cursor();
     let limit = changesPageMin;
     let pagesWhileClosing = 0;
-    for (let overtaken = 0; overtaken < overtakenMax; ) {
+    for (let overtaken = 0; overtaken < overtakenMax;) {
       if (this.#closed) pagesWhileClosing += 1;
       if (pagesWhileClosing > this.closingPagesMax) throw failure("index_unavailable", "closing");
       const covered = new Map(this.#pending);
@@ -313,7 +313,7 @@ export class StoreIndex implements NamespaceIndex {
     const prefix = recordName(namespace, "");
     let after: string | undefined;
     let documents = 0;
-    for (let more = true; more; ) {
+    for (let more = true; more;) {
       options.signal?.throwIfAborted();
       const since = await terms.cursor();
       const page = await store.scan(prefix, { after, limit: changesPageMin });

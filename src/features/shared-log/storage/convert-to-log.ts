@@ -92,7 +92,7 @@ async function copy(rows: SqliteRows, content: ContentFiles, store: Store) {
   const writer = new BulkWriter(store);
   const counts = { records: 0, bodies: 0 };
   try {
-    for (let after: string | undefined, more = true; more; ) {
+    for (let after: string | undefined, more = true; more;) {
       const page = await retryWhileBusy(() => rows.scan("", after, listLimitMax));
       for (const { name, bytes } of page.objects) {
         await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });

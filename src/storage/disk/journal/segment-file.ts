@@ -211,14 +211,14 @@ function affordable({ directory, segmentBytes }: JournalLayout): number {
 }
 
 async function writeAll(file: JournalFile, bytes: Uint8Array, at: number): Promise<void> {
-  for (let from = 0; from < bytes.length; ) from += await file.write(bytes, from, at + from);
+  for (let from = 0; from < bytes.length;) from += await file.write(bytes, from, at + from);
 }
 
 async function fillWithZeros(layout: JournalLayout, target: string): Promise<void> {
   const zeros = Buffer.alloc(Math.min(fillBytes, layout.segmentBytes));
   const file = await layout.files.create(target);
   try {
-    for (let at = 0; at < layout.segmentBytes; ) {
+    for (let at = 0; at < layout.segmentBytes;) {
       const length = Math.min(zeros.length, layout.segmentBytes - at);
       at += await file.write(zeros.subarray(0, length), 0, at);
     }

@@ -115,7 +115,7 @@ describe("a proxy in the way", () => {
     for (let call = 0; call < 3; call += 1) await lockd.status(key);
     // Messages below 126 bytes: opcode, length, four bytes of mask, payload.
     const masks = new Set<string>();
-    for (let rest = Buffer.from(front.sentOverWebSocket, "latin1"); rest.length > 0; ) {
+    for (let rest = Buffer.from(front.sentOverWebSocket, "latin1"); rest.length > 0;) {
       masks.add(rest.toString("hex", 2, 6));
       rest = rest.subarray(6 + (rest.readUInt8(1) & 0x7f));
     }

@@ -188,17 +188,14 @@ test.each([
   ["records are kept in memory", true],
   ["records are read from the store each time", false],
 ])("uploads, deletions, removals, commits and rollbacks add up: %s", async (_name, exclusive) => {
-  const property = fc.asyncProperty(
-    fc.array(step, { minLength: 8, maxLength: 40 }),
-    async (steps) => {
-      const run = new Run(exclusive);
-      await run.acquire();
-      for (const next of steps) {
-        await run.perform(next);
-        await run.compare();
-      }
-      await run.checkGarbage();
-    },
-  );
+  const property = fc.property(fc.array(step, { minLength: 8, maxLength: 40 }), async (steps) => {
+    const run = new Run(exclusive);
+    await run.acquire();
+    for (const next of steps) {
+      await run.perform(next);
+      await run.compare();
+    }
+    await run.checkGarbage();
+  });
   await fc.assert(property, { numRuns: 200 });
 });

@@ -100,7 +100,7 @@ describe("malformed content under correct checksums", () => {
     const ends = parts.filter(([kind]) => "HE".includes(kind));
     const change = fc.tuple(fc.constantFrom(...records), fc.nat(), fc.constantFrom(...'"[]{}0x,'));
     const outcomes = new Set<string>();
-    const tried = fc.asyncProperty(change, async ([[, original], at, character]) => {
+    const tried = fc.property(change, async ([[, original], at, character]) => {
       const content = Buffer.from(original);
       const name = content.toString("utf8", 2, 2 + content.readUInt16LE());
       const record = content.subarray(2 + content.readUInt16LE());

@@ -35,7 +35,7 @@ const engineOn = (store: Store) => testEngine({ store: store as ScriptedStore })
 
 async function toItsEnd(work: Reencryption): Promise<string[]> {
   const damage: string[] = [];
-  for (let isLast = false; !isLast; ) {
+  for (let isLast = false; !isLast;) {
     const page = await work.page(2);
     damage.push(...page.damage);
     isLast = page.isLast;

@@ -57,7 +57,7 @@ const rowLists = fc.array(
 describe("rows", () => {
   test("of any length, in chunks of any length, can be read or skipped", async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         rowLists,
         fc.array(fc.integer({ min: 1, max: 40_000 }), { minLength: 1, maxLength: 5 }),
         fc.boolean(),

@@ -68,8 +68,8 @@ const records: fc.Arbitrary<KeyRecord> = fc
     binding: undefined,
   }));
 
-test("a query sees the committed state and nothing staged", () => {
-  fc.assert(
+test("a query sees the committed state and nothing staged", async () => {
+  await fc.assert(
     fc.property(records, (record) => {
       const bytes = encodeRecord(record, id);
       const seen = publishedState("k/n/a", bytes);

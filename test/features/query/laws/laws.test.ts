@@ -43,74 +43,74 @@ function orRefused<Result>(work: () => Result): Result | "refused" {
 }
 
 describe("what a mutation does not name stays", () => {
-  test("other fields keep their bytes and their order", () => {
+  test("other fields keep their bytes and their order", async () => {
     const value = written.filter(except("leading sign", "trailing `++` or `--`"));
     const law = fc.property(longId, anyText, value, (id, text, value) => {
       const state = `{"id":${id},"2":[1.10,null],"v":"old","1":${json(text)}}`;
       expect(mutated(mutated(state, `/v=${value}`), "/v=old")).toBe(state);
     });
-    fc.assert(law, runs);
+    await fc.assert(law, runs);
   });
 
-  test("other elements stay, and a place outside the array is refused", () => {
+  test("other elements stay, and a place outside the array is refused", async () => {
     const lists = fc.array(oneLine, { minLength: 1, maxLength: 4 });
     const law = fc.property(lists, fc.constantFrom("0", "1", "2", "4", "-", "-1"), (tags, at) => {
       const expected = at in tags ? json({ tags: tags.with(Number(at), "new") }) : "refused";
       expect(orRefused(() => mutated(json({ tags }), `/tags/${at}=new`))).toBe(expected);
     });
-    fc.assert(law, runs);
+    await fc.assert(law, runs);
   });
 
-  test("three expressions set three fields, unless one that needs quotes is refused", () => {
+  test("three expressions set three fields, unless one that needs quotes is refused", async () => {
     const law = fc.property(name, name, fc.constantFrom("\n", "\r\n", ", "), (a, b, separator) => {
       const lql = [`/a=${a}`, "/paid=true", `/b=${b}`].join(separator);
       const expected = /[,']/.test(a + b) ? "refused" : json({ a, paid: true, b });
       expect(orRefused(() => mutated("{}", lql))).toBe(expected);
     });
-    fc.assert(law, runs);
+    await fc.assert(law, runs);
   });
 });
 
-test("a quoted text is set as it is", () => {
+test("a quoted text is set as it is", async () => {
   const texts = anyText.filter((text) => except("quoted numbers")(quoted(text)));
   const law = fc.property(texts, (text) => {
     expect(mutated('{"v":10}', `/v=${quoted(text)}`)).toBe(json({ v: text }));
   });
-  fc.assert(law, runs);
+  await fc.assert(law, runs);
 });
 
 describe("sums equal decimal arithmetic", () => {
   const amount = fc.bigInt(-(10n ** 12n), 10n ** 12n).filter((units) => units !== 0n);
 
-  test('of money, within the limits of "long fractions"', () => {
+  test('of money, within the limits of "long fractions"', async () => {
     const law = fc.property(fc.array(amount, { minLength: 2 }), fc.nat(8), (amounts, places) => {
       const steps = amounts.map((units) => `/n=${units < 0n ? "" : "+"}${decimal(units, places)}`);
       const sum = amounts.reduce((total, units) => total + units);
       expect(mutated("{}", ...steps)).toBe(json({ n: Number(decimal(sum, places)) }));
     });
-    fc.assert(law, runs);
+    await fc.assert(law, runs);
   });
 
-  test("of long whole numbers", () => {
+  test("of long whole numbers", async () => {
     const law = fc.property(longId, amount, (start, units) => {
       const sum = mutated(`{"n":${start}}`, `/n=${units < 0n ? "" : "+"}${units}`);
       expect(sum).toBe(`{"n":${BigInt(start) + units}}`);
     });
-    fc.assert(law, runs);
+    await fc.assert(law, runs);
   });
 
-  test("a sign before an amount as bc prints it adds, or is refused", () => {
+  test("a sign before an amount as bc prints it adds, or is refused", async () => {
     const law = fc.property(fc.bigInt(-300n, 300n), (cents) => {
       const lql = `/n=+${decimal(cents, 2).replace(/\b0\./, ".")}`;
       const expected = cents < 100n ? "refused" : json({ n: Number(decimal(2_000n + cents, 2)) });
       expect(orRefused(() => mutated('{"n":20}', lql))).toBe(expected);
     });
-    fc.assert(law, runs);
+    await fc.assert(law, runs);
   });
 });
 
 test.each(["json", "yaml"] as const)("a state survives get and update as %s", async (type) => {
-  const law = fc.asyncProperty(longId, anyText, anyText, async (id, text, field) => {
+  const law = fc.property(longId, anyText, anyText, async (id, text, field) => {
     const state = `{"id":${id},"p":1.10,"v":${json(text)},"a":[{${json(field)}:[${json(text)}]}]}`;
     const file = Buffer.from(
       escapeControls(`${await formatState(Buffer.from(state), type)}`, "\n\t"),
@@ -120,7 +120,7 @@ test.each(["json", "yaml"] as const)("a state survives get and update as %s", as
   await fc.assert(law, runs);
 });
 
-test("a price or a version as a text is found by its own spelling, and by no other", () => {
+test("a price or a version as a text is found by its own spelling, and by no other", async () => {
   const numerals = oneLine.filter((text) => /^-?[\d.e]+$/.test(text));
   const law = fc.property(numerals, (text) => {
     for (const lql of [`/v=${text}`, `eq{f=/v,v=${text}}`, `in{f=/v,a=x|${text}}`]) {
@@ -129,12 +129,12 @@ test("a price or a version as a text is found by its own spelling, and by no oth
       }
     }
   });
-  fc.assert(law, runs);
+  await fc.assert(law, runs);
 });
 
-describe("in a store", () => {
+describe("in a store", async () => {
   const isRegular = except("leading sign", "trailing `++` or `--`", "quoted numbers", "null");
-  const values = fc.sample(written.filter(isRegular), 100);
+  const values = await fc.sample(written.filter(isRegular), { numRuns: 100 });
   const keys = values.map((_, at) => `k${at}`);
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-laws-"));
   let lockd: LockdClient;

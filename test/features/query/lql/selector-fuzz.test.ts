@@ -38,12 +38,12 @@ const pieces = fc.constantFrom(
 );
 
 describe("arbitrary input", () => {
-  it("fails on selector texts only with lockd's own errors", () => {
+  it("fails on selector texts only with lockd's own errors", async () => {
     const texts = fc.oneof(
       fc.array(pieces, { maxLength: 14 }).map((parts) => parts.join("")),
       fc.string({ unit: "binary" }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(texts, (text) => {
         settles(() => printSelector(checkSelector(parseSelector(text))));
         settles(() => selectorOfParameters([[text, ""]]));
@@ -52,16 +52,16 @@ describe("arbitrary input", () => {
     );
   });
 
-  it("fails on any JSON value only with lockd's own errors", () => {
+  it("fails on any JSON value only with lockd's own errors", async () => {
     const key = fc.constantFrom("and", "or", "not", "eq", "in", "range", "field", "any", "value");
     const json = fc.object({ key, maxDepth: 5, withNullPrototype: true });
-    fc.assert(
+    await fc.assert(
       fc.property(json, (value) => settles(() => checkSelector(value))),
       { numRuns: 3_000 },
     );
   });
 
-  it("never fails on documents, whatever they are", () => {
+  it("never fails on documents, whatever they are", async () => {
     const broken = fc
       .tuple(documents, fc.nat(), fc.nat(), fc.constantFrom(...'"\\{}[],:0-etn\x00\xff'))
       .map(([document, at, length, byte]) => {
@@ -74,7 +74,7 @@ describe("arbitrary input", () => {
       broken,
       fc.uint8Array({ maxLength: 40 }).map((a) => Buffer.from(a)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(selectors, anything, (json, bytes) => {
         const matcher = compileSelector(checkSelector(json), { nowMs: 0 });
         const whole = matcher.matches(bytes);

@@ -17,9 +17,9 @@ const nowMs = Date.UTC(2025, 2, 2, 4, 30, 0, 500);
 const matches = (selector: CheckedSelector, document: string): boolean =>
   compileSelector(selector, { nowMs }).matches(Buffer.from(document));
 
-it("agrees with the reference on every selector and document", () => {
+it("agrees with the reference on every selector and document", async () => {
   const seen = { yes: 0, no: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(selectors, documents, (json, document) => {
       const selector = checkSelector(json);
       const expected = referenceMatches(selector.root, document, nowMs);
@@ -32,8 +32,8 @@ it("agrees with the reference on every selector and document", () => {
   expect(Math.min(seen.yes, seen.no)).toBeGreaterThan(300);
 });
 
-it("printing and reparsing preserves both the meaning and the printed form", () => {
-  fc.assert(
+it("printing and reparsing preserves both the meaning and the printed form", async () => {
+  await fc.assert(
     fc.property(selectors, documents, (json, document) => {
       const selector = checkSelector(json);
       const text = printSelector(selector);
@@ -46,8 +46,8 @@ it("printing and reparsing preserves both the meaning and the printed form", () 
   );
 });
 
-it("reads dotted parameters and clauses in braces like the JSON form", () => {
-  fc.assert(
+it("reads dotted parameters and clauses in braces like the JSON form", async () => {
+  await fc.assert(
     fc.property(selectors, fc.boolean(), (json, braces) => {
       const selector = parseSelector(printSelector(checkSelector(json)));
       // Under one root group with explicit slots, so that no link is implied.
@@ -95,9 +95,9 @@ function braceParameter({ address, json }: Addressed): Parameter[] {
   return [[`${address}{${members.join(",")}}`, ""]];
 }
 
-it("gives the same result however a document is split", () => {
+it("gives the same result however a document is split", async () => {
   const pieces = fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(selectors, documents, pieces, (json, document, sizes) => {
       const matcher = compileSelector(checkSelector(json), { nowMs });
       const bytes = Buffer.from(document);

@@ -77,13 +77,13 @@ describe("temporal literals", () => {
     expect(time(text)).toEqual(time(`2025-03-01T${utc}Z`));
   });
 
-  it("counts seconds as the calendar does", () => {
+  it("counts seconds as the calendar does", async () => {
     const instants = fc.date({
       min: new Date("0000-01-01T00:00:00Z"),
       max: new Date("9999-12-31T23:59:59Z"),
       noInvalidDate: true,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(instants, (instant) => {
         const text = instant.toISOString();
         const seconds = Math.floor(instant.getTime() / 1_000);

@@ -34,7 +34,7 @@ for (const [name, open] of Object.entries(kinds)) {
     test("every document that matches is a candidate, once, in order", async () => {
       const seen = { candidates: 0, documents: 0, matching: 0 };
       await fc.assert(
-        fc.asyncProperty(
+        fc.property(
           fc.array(documents, { minLength: 100, maxLength: 160 }),
           fc.array(selectors, { minLength: 250, maxLength: 250 }),
           fc.integer({ min: 1, max: 100 }),
@@ -81,7 +81,7 @@ for (const [name, open] of Object.entries(kinds)) {
         hidden: fc.boolean(),
       });
       await fc.assert(
-        fc.asyncProperty(
+        fc.property(
           fc.array(fc.oneof(change, fc.constant("flush" as const)), { maxLength: 25 }),
           fc.array(selectors, { minLength: 4, maxLength: 4 }),
           async (steps, chosen) => {

@@ -17,7 +17,7 @@ const texts = [
 async function scanned({ store }: IndexedStore): Promise<Map<string, Buffer>> {
   const found = new Map<string, Buffer>();
   let after = "k/default/";
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = await store.scan("k/default/", { after, limit: 100 });
     for (const { name, bytes } of page.objects) {
       const place = decodeRecord(name, bytes).record.state?.location;

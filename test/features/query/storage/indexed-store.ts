@@ -133,7 +133,7 @@ export class IndexedStore {
   ): Promise<string[]> {
     const keys: string[] = [];
     let after: string | undefined;
-    for (let more = true; more; ) {
+    for (let more = true; more;) {
       const page = await index.candidates({ namespace, selector, after, limit });
       if (page.keys.length > limit) throw new Error(`${page.keys.length} keys in a page`);
       keys.push(...page.keys);

@@ -34,7 +34,9 @@ async function program({ url }: TestDatabase, bundle?: string) {
     return await take(range, { silentMsMax: 600_000, gapMs: 0 }, signal);
   };
   const machine = new SystemClock(new LeaseClock({ steadyMs: () => 0, bootMs: undefined }));
-  const log = { ports: { blobs, machine, pause: () => new Promise<void>(setImmediate) } };
+  const log = {
+    ports: { blobs, machine, pause: () => new Promise<void>((resolve) => setImmediate(resolve)) },
+  };
   const lockd = new LocalLockd({ store: url, log, encryption: { bundle } });
   onTestFinished(() => lockd.close().finally(() => blobs.close()));
   const client = createClient({ ...patient, transport: lockd });

@@ -37,7 +37,7 @@ class Program {
     this.memory = memory;
     const raw = { steadyMs: () => this.nowMs, bootMs: undefined };
     const machine = new SystemClock(new LeaseClock(raw));
-    const pause = () => new Promise<void>(setImmediate);
+    const pause = () => new Promise<void>((resolve) => setImmediate(resolve));
     const log = { ports: { blobs: this.#blobs(), machine, pause } };
     const lockd = new LocalLockd({ store: "aws://never-asked", log });
     onTestFinished(() => lockd.close());

@@ -20,7 +20,11 @@ async function holding() {
       new LeaseClock({ steadyMs: () => passedMs, bootMs: undefined }),
     );
     machine.read = () => ({ boot: "", upMs: passedMs, wallMs: machine.wallMs() });
-    const ports = { blobs, machine, pause: () => new Promise<void>(setImmediate) };
+    const ports = {
+      blobs,
+      machine,
+      pause: () => new Promise<void>((resolve) => setImmediate(resolve)),
+    };
     const lockd = new LocalLockd({ store: "aws://never-asked", log: { ports } });
     onTestFinished(() => lockd.close());
     return lockd;

@@ -1,7 +1,7 @@
 /** OpenTelemetry's standard variables. Every collector that is contacted is one of the test. */
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
-import { createServer, type IncomingHttpHeaders } from "node:http2";
+import { createServer, type IncomingHttpHeaders, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import path from "node:path";
 import { expect, onTestFinished, type TestContext, test, vi } from "vitest";
@@ -155,7 +155,7 @@ test.for(["Authorization: Bearer s3cret=x", "Authorization: Bearer s3cret", "a=s
 test("gRPC sends the headers too, and a refusal that quotes them is masked", async (context) => {
   const seen: IncomingHttpHeaders[] = [];
   const collector = createServer().listen(0, "127.0.0.1");
-  collector.on("stream", (stream, headers) => {
+  collector.on("stream", (stream: ServerHttp2Stream, headers) => {
     seen.push(headers);
     const refusal = { "grpc-status": "16", "grpc-message": "bad token s3cret" };
     stream.resume().on("end", () => stream.respond(refusal, { endStream: true }));

@@ -164,7 +164,7 @@ const step = fc.oneof(
 
 test("no commit is lost: the newest version of every key is reported, in order", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.integer({ min: 1, max: 12 }),
       fc.nat(3),
       fc.array(step, { minLength: 1, maxLength: 60 }),

@@ -215,8 +215,8 @@ describe("listing", () => {
 
   const name = fc.string({ unit: "grapheme", minLength: 1, maxLength: 6 });
 
-  test("names are compared as their bytes are", () => {
-    fc.assert(
+  test("names are compared as their bytes are", async () => {
+    await fc.assert(
       fc.property(name, name, (a, b) => {
         const expected = Math.sign(Buffer.compare(Buffer.from(a), Buffer.from(b)));
         expect(Math.sign(byBytes(a, b))).toBe(expected);
@@ -232,7 +232,7 @@ describe("listing", () => {
     );
   });
 
-  test("pages of the overlay stay right between writes and checkpoints", () => {
+  test("pages of the overlay stay right between writes and checkpoints", async () => {
     const short = fc.string({
       unit: fc.constantFrom("a", "b", "\uFFFD", "\u{10000}"),
       maxLength: 3,
@@ -244,7 +244,7 @@ describe("listing", () => {
       after: fc.option(short, { nil: undefined }),
       limit: fc.integer({ min: 1, max: 5 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 40 }), (steps) => {
         const overlay = new Overlay(0);
         const all = new Set<string>();
@@ -283,9 +283,9 @@ describe("listing", () => {
     expect(visits).toBeLessThan(600_000);
   });
 
-  test("a page of the overlay is the first names in byte order", () => {
+  test("a page of the overlay is the first names in byte order", async () => {
     const names = fc.uniqueArray(name, { maxLength: 60 });
-    fc.assert(
+    await fc.assert(
       fc.property(
         names,
         fc.option(name, { nil: undefined }),

@@ -65,8 +65,8 @@ function numbered(count: number): JournalEntry[][] {
 }
 
 describe("frames", () => {
-  test("come back as they were written, and only under their own salt", () => {
-    fc.assert(
+  test("come back as they were written, and only under their own salt", async () => {
+    await fc.assert(
       fc.property(fc.array(entry, { minLength: 1, maxLength: 5 }), fc.nat(), (entries, salt) => {
         const frame = encodeFrame(entries, salt);
         const read = decodeFrame(frame, 0, salt);

@@ -29,7 +29,7 @@ export async function* pagesOf(
   store: api.VotingStore,
   request: api.BookRequest,
 ): AsyncGenerator<api.BookPage> {
-  for (let after: string | undefined; ; ) {
+  for (let after: string | undefined; ;) {
     const page = await store.book({ ...request, after });
     yield page;
     if (!page.more) return;

@@ -12,8 +12,7 @@ import {
 
 /** One step of a clause's address, such as `and.0`; without an index, the next free slot. */
 export type Link =
-  | { readonly kind: "and" | "or"; readonly index: number | undefined }
-  | { readonly kind: "not" };
+  { readonly kind: "and" | "or"; readonly index: number | undefined } | { readonly kind: "not" };
 
 export interface ClauseAddress {
   readonly links: readonly Link[];

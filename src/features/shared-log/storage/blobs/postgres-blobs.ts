@@ -189,7 +189,7 @@ export class PostgresBlobs implements Blobs {
     // A serializable transaction that reads its condition would conflict with every new frame.
     if (hasTransaction) await client.query("BEGIN ISOLATION LEVEL READ COMMITTED");
     try {
-      for (let start = 0; start < size && at !== null; ) {
+      for (let start = 0; start < size && at !== null;) {
         const bytes = source instanceof FixedReads ? await source.take(rowBytes) : source;
         const { rows } = await client.query(text, [name, start, size, bytes]);
         ({ made: at, holds } = this.#requests.accept<sql.InsertRow>(rows[0]));

@@ -48,7 +48,7 @@ export function* encodeCheckpoint(
 
 /** The records of all pages, for `encodeCheckpoint`. */
 export function* recordsOf(scan: (after?: string) => ObjectPage): Generator<JournalEntry> {
-  for (let after: string | undefined, more = true; more; ) {
+  for (let after: string | undefined, more = true; more;) {
     const page = scan(after);
     for (const { name, bytes, tag } of page.objects) yield { name, bytes, seq: Number(tag) };
     after = page.objects.at(-1)?.name;

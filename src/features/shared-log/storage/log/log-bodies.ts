@@ -270,7 +270,7 @@ export class LogBodies {
   }
 
   *#pages(prefix: string): Generator<readonly NamedObject[]> {
-    for (let after: string | undefined, more = true; more; ) {
+    for (let after: string | undefined, more = true; more;) {
       this.#handle.ended.throwIfAborted();
       const page = this.#handle.node.replica.scan(prefix, { after, limit: listLimitMax });
       yield page.objects;

@@ -160,7 +160,7 @@ export class LogHandle {
     const { frames, highestListed } = prefetched ?? (await this.#poll(attempts));
     const from = this.position.number;
     const startedAt = frames[0]?.at ?? Infinity;
-    for (let responses = frames; ; ) {
+    for (let responses = frames; ;) {
       this.ended.throwIfAborted();
       for (const [index, { at, blob, holds }] of responses.entries()) {
         this.refuseStale(at);

@@ -151,7 +151,7 @@ export class LogRequests {
       reading.catch(() => {});
       return reading;
     };
-    for (let at = from, next = getRange(at); next !== undefined; ) {
+    for (let at = from, next = getRange(at); next !== undefined;) {
       const { blob } = await next;
       if (blob === undefined || blob.bytes.length === 0) throw gone();
       at += blob.bytes.length;

@@ -193,7 +193,7 @@ class WriteQueue {
   async waitForGroup(): Promise<void> {
     const { clock, ports } = this.#handle.node.requests;
     const untilMs = clock.monotonicMs() + groupWaitShare * this.#roundTripMs;
-    for (let count = 0; count < this.#queued.length; ) {
+    for (let count = 0; count < this.#queued.length;) {
       count = this.#queued.length;
       if (count >= this.#expectedCount || clock.monotonicMs() >= untilMs) return;
       // The pause is left to run out: aborting it would build two errors for each frame.

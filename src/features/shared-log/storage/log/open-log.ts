@@ -61,7 +61,7 @@ async function openRequests(
     // A timer would take a millisecond, for which other writers may have to wait.
     pause: (delayMs, signal) =>
       delayMs === 0
-        ? new Promise<void>(setImmediate).then(() => signal?.throwIfAborted())
+        ? new Promise<void>((resolve) => setImmediate(resolve)).then(() => signal?.throwIfAborted())
         : pause(machine, delayMs, signal),
     times: logTimes,
     retry: { ...(url.kind === "disk" ? retryDefault : bucketRetry), ...settings.retry },
@@ -180,7 +180,7 @@ async function retryIfOutdated<T>(open: () => Promise<T>): Promise<T> {
 async function openExclusively(node: OpenNode): Promise<LogStore> {
   const standby = new LogStandby(node, node.beforeCreate);
   const claim = { node: `command ${node.writer}`, endpoints: [], leaseMs: commandLeaseMs };
-  for (let first: LogOwned | undefined; ; ) {
+  for (let first: LogOwned | undefined; ;) {
     const taken = await retryIfOutdated(() => standby.take(claim, node.close));
     if (!(taken instanceof LogOwned)) return taken;
     first ??= taken;

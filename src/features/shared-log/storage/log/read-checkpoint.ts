@@ -113,7 +113,7 @@ async function changesUpTo(head: CheckpointHead, replica: Replica) {
 }
 
 function* namesIn(replica: Replica): Generator<string, undefined> {
-  for (let after: string | undefined, more = true; more; ) {
+  for (let after: string | undefined, more = true; more;) {
     const page = replica.list("", { after, limit: listLimitMax });
     yield* page.names;
     after = page.names.at(-1);

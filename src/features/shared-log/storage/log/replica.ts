@@ -21,8 +21,7 @@ export interface RecordsSnapshot extends Pick<Records, "get" | "scan"> {
 
 /** Records in the order of their names. */
 export type RecordBlocks =
-  | AsyncIterable<readonly JournalEntry[]>
-  | Iterable<readonly JournalEntry[]>;
+  AsyncIterable<readonly JournalEntry[]> | Iterable<readonly JournalEntry[]>;
 
 export interface CheckpointBody {
   readonly number: number;

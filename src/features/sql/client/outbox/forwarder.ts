@@ -168,7 +168,7 @@ export class Forwarder {
     await this.#beginSearch();
     const failures: unknown[] = [];
     let forwarded = 0;
-    for (let canGoOn = true; canGoOn && !this.#closed.signal.aborted; ) {
+    for (let canGoOn = true; canGoOn && !this.#closed.signal.aborted;) {
       const round = await this.#round({ ignoresClaims: true });
       forwarded += round.forwarded.length;
       failures.push(...round.failures);
@@ -223,11 +223,11 @@ export class Forwarder {
   async #forwardOwn(): Promise<true> {
     await this.#loop;
     const isOpen = (): boolean => !this.#closed.signal.aborted;
-    for (let before = Infinity; this.#needsLastRound && this.#own.unsent < before && isOpen(); ) {
+    for (let before = Infinity; this.#needsLastRound && this.#own.unsent < before && isOpen();) {
       before = this.#own.unsent;
       try {
         await this.#beginSearch();
-        for (let canGoOn = true; canGoOn && isOpen(); ) {
+        for (let canGoOn = true; canGoOn && isOpen();) {
           const { own } = this.#sent;
           ({ canGoOn } = await this.#round({ ignoresClaims: true }));
           // The rows of other programs may never end.

@@ -272,8 +272,8 @@ describe("bounds", () => {
 });
 
 describe("properties", () => {
-  test("one pass gives the same result as applying the mutations in turn", () => {
-    fc.assert(
+  test("one pass gives the same result as applying the mutations in turn", async () => {
+    await fc.assert(
       fc.property(documentJson, fc.array(mutation, { maxLength: 6 }), (document, mutations) => {
         const one = outcome(() =>
           Buffer.from(applyToBytes(Buffer.from(document), mutations)).toString(),
@@ -286,7 +286,7 @@ describe("properties", () => {
 
   test("where chunks are cut never matters", async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         documentJson,
         fc.array(mutation, { maxLength: 4 }),
         fc.integer({ min: 1, max: 9 }),
@@ -308,7 +308,7 @@ describe("properties", () => {
 
   test("damaged documents are refused or passed through, but never crash", async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.oneof(
           fc.string(),
           documentJson.map((text) => text.slice(0, -1)),

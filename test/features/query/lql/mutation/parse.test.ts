@@ -159,8 +159,8 @@ describe("properties", () => {
   );
   const text = fc.array(pieces, { maxLength: 14 }).map((parts) => parts.join(""));
 
-  test("printing and parsing again changes nothing", () => {
-    fc.assert(
+  test("printing and parsing again changes nothing", async () => {
+    await fc.assert(
       fc.property(
         fc.oneof(
           text,

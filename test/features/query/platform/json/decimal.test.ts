@@ -71,17 +71,17 @@ describe("exact decimals", () => {
     expect(parsePreciseDecimal(`0e${"9".repeat(1_001)}`)).toBeDefined();
   });
 
-  it("orders like doubles where doubles are exact", () => {
+  it("orders like doubles where doubles are exact", async () => {
     const exact = fc.integer({ min: -1_000_000, max: 1_000_000 });
-    fc.assert(
+    await fc.assert(
       fc.property(exact, exact, (a, b) => {
         expect(compare(String(a / 64), String(b / 64))).toBe(Math.sign(a - b) + 0);
       }),
     );
   });
 
-  it("prints every value that doubles can hold so that it reads back", () => {
-    fc.assert(
+  it("prints every value that doubles can hold so that it reads back", async () => {
+    await fc.assert(
       fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), (value) => {
         const plain = canonicalNumber(String(value)) ?? "";
         expect(plain).not.toContain("e");

@@ -49,7 +49,7 @@ function shown(object: StoredObject | NamedObject | undefined): string | undefin
 /** Pages may end at different places, so all of them are read. */
 function allOf(records: Pick<Replica, "scan">, prefix: string, limit: number) {
   const all: NamedObject[] = [];
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = records.scan(prefix, { after: all.at(-1)?.name, limit });
     all.push(...page.objects);
     more = page.more;
@@ -63,14 +63,14 @@ function readResults(replica: Replica, seed: number) {
   const prefix = ["", ...prefixes][rng.below(prefixes.length + 1)] ?? "";
   const limit = 5 + rng.below(60);
   const listed: string[] = [];
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = replica.list(prefix, { after: listed.at(-1), limit });
     listed.push(...page.names);
     more = page.more;
   }
   const changed: NamedObject[] = [];
   let cursor = String(rng.below(replica.position.seq + 1));
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = replica.changesSince(cursor, limit);
     changed.push(...page.objects);
     ({ cursor, more } = page);

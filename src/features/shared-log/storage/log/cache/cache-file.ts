@@ -275,7 +275,7 @@ async function fillRows(file: string, batches: AsyncIterable<RowValues>): Promis
     const one = insert(1);
     let sinceYield = 0;
     for await (const values of batches) {
-      for (let at = 0; at < values.length; ) {
+      for (let at = 0; at < values.length;) {
         const count = values.length - at >= rowsAtOnce * columns ? rowsAtOnce : 1;
         (count === 1 ? one : many).run(...values.slice(at, at + count * columns));
         at += count * columns;
