@@ -1,4 +1,4 @@
-FROM docker.io/library/node:24-trixie-slim AS build
+FROM docker.io/library/node:26-trixie-slim AS build
 WORKDIR /src
 COPY package.json package-lock.json .npmrc ./
 # No package needs its install script here: the image has its own Node.js.
@@ -9,7 +9,7 @@ RUN node scripts/build.ts && rm -r dist/commands
 RUN npm pkg delete devDependencies.@azure/identity peerDependenciesMeta
 RUN npm prune --omit=dev --ignore-scripts
 
-FROM docker.io/library/node:24-trixie-slim
+FROM docker.io/library/node:26-trixie-slim
 RUN apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
 WORKDIR /opt/lockd/app
 COPY --from=build /src/node_modules node_modules

@@ -39,8 +39,8 @@ exports.startNewer = (program) => {
 };
 
 function fail() {
-  console.error(`lockd needs Node.js >= 22.19, this is ${process.version}`);
-  console.error("next: install Node.js 24, see https://nodejs.org/en/download");
+  console.error(`lockd needs Node.js 26, this is ${process.version}`);
+  console.error("next: install Node.js 26, see https://nodejs.org/en/download");
   process.exit(1);
 }
 

@@ -355,5 +355,5 @@ function needNativeNode(): void {
 }
 
 function tooOld(): LockdError {
-  return new LockdError("node_too_old", `lockd needs Node.js >= 22.19, this is ${process.version}`);
+  return new LockdError("node_too_old", `lockd needs Node.js 26, this is ${process.version}`);
 }

@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 100
     # The tests install packages of Debian 12 as root, mount file systems, and start a guest.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --shm-size 4g
     steps:
       # Earlier releases are built from the history.

@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci --no-audit --no-fund && mv "$(npm pack | tail -n 1)" lockd.tgz
       - name: Compare the tag with the packed version
         run: test "$TAG" = "v$(tar -xzOf lockd.tgz package/package.json | jq -r .version)"

@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci --no-audit --no-fund && npm test
 
   # Building needs a POSIX shell, so Windows gets the packed file, as its users do.
@@ -31,7 +31,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci --no-audit --no-fund && mv "$(npm pack | tail -n 1)" lockd.tgz
       - uses: actions/upload-artifact@v4
         with:
@@ -48,7 +48,7 @@ jobs:
     steps:
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: actions/download-artifact@v4
         with:
           name: packed

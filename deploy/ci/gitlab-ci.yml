@@ -4,7 +4,7 @@ variables:
   LOCKD_CLIENT_SERVER: locks-a.example.org,locks-b.example.org
 
 default:
-  image: node:24
+  image: node:26
   before_script:
     - npm install --global ./tools/lockd.tgz
 

@@ -297,7 +297,7 @@ export const errorRegistry = {
     "the store was written by a newer lockd",
     "use that version; nothing was changed",
   ),
-  node_too_old: localFailure("this Node.js is too old", "install Node.js 22.19 or newer"),
+  node_too_old: localFailure("this Node.js is too old", "install Node.js 26 or newer"),
   listen_failed: localUnavailable(
     "the server cannot listen on an address",
     "choose another --listen, or stop what uses the address",

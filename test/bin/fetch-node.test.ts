@@ -237,7 +237,7 @@ test("a cache that others can write to is neither filled nor used", () => {
 test("one that does not run is reported, and not downloaded again and again", () => {
   sandbox.run([script], allowed());
   sandbox.program(at(cached), "node", "exit 126");
-  expectRefusal("does not run here; delete it if it is damaged");
+  expectRefusal("does not run here; delete it if it is damaged\non Linux it needs libatomic");
   expect(downloads()).toBe(1);
 });
 

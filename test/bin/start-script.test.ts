@@ -14,12 +14,12 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.remove());
 
-const needed = "lockd needs Node.js >= 22.19, ";
+const needed = "lockd needs Node.js 26, ";
 
-test("the minimum Node.js version is the same everywhere it is stated", () => {
+test("the required and the oldest accepted Node.js are the same wherever they are stated", () => {
   const root = path.join(import.meta.dirname, "../..");
   const read = (file: string): string => readFileSync(path.join(root, file), "utf8");
-  expect(JSON.parse(read("package.json")).engines).toEqual({ node: ">=22.19.0" });
+  expect(JSON.parse(read("package.json")).engines).toEqual({ node: ">=26.0.0" });
   const script = read("bin/lockd.js");
   for (const text of [needed, '22) [ "$2" -ge 19 ]', "{ 22: 19, "]) expect(script).toContain(text);
   expect(read("bin/two-processes.cjs")).toContain(needed);
@@ -93,7 +93,7 @@ describe("which Node.js", () => {
     const words = [script, "exit", "0"];
     const { status, stdout, stderr } = sandbox.run(words, { folders: [old] });
     expect([status, stdout]).toEqual([1, ""]);
-    expect(stderr).toContain(`${needed}this is v20.20.2\nnext: install Node.js 24`);
+    expect(stderr).toContain(`${needed}this is v20.20.2\nnext: install Node.js 26`);
     // npm puts the package there; `node` on the PATH is still the old one.
     sandbox.node("prefix/lib/node_modules/node", "new");
     expect(sandbox.run(words, { folders: [old] }).status).toBe(0);

@@ -8,7 +8,7 @@ afterEach(() => {
 
 const refusal = expect.objectContaining({
   code: "node_too_old",
-  message: `lockd needs Node.js >= 22.19, this is ${process.version}`,
+  message: `lockd needs Node.js 26, this is ${process.version}`,
 });
 
 test("a disk store is refused on a Node.js that its database would crash", async () => {

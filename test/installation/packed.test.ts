@@ -86,7 +86,7 @@ test("the installed server sends its OpenAPI file", () => {
 });
 
 test("on Node.js 20 the library says what it needs", () => {
-  const stderr = expect.stringContaining("lockd needs Node.js >= 22.19, this is v20.");
+  const stderr = expect.stringContaining("lockd needs Node.js 26, this is v20.");
   expect(user.tryLibrary()).toMatchObject({ status: 1, stderr });
 });
 

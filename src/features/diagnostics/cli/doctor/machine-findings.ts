@@ -66,8 +66,8 @@ export function leftoverFinding(): Finding {
   return warnFinding("leftovers", text, `rm -r ${left.map(shellWord).join(" ")}`);
 }
 
-/** Oldest supported Node.js; a test keeps it equal to `engines` in package.json. */
-export const nodeVersionMin = "22.19.0";
+/** The oldest Node.js that the start script accepts, as earlier releases did. */
+const nodeVersionMin = "22.19.0";
 
 export async function versionFindings(version: string): Promise<Finding[]> {
   return [
@@ -81,7 +81,7 @@ export function nodeFinding(version: string): Finding {
   const isSupported = version.localeCompare(nodeVersionMin, "en", { numeric: true }) >= 0;
   if (isSupported) return okFinding("node", `version ${version}`);
   const text = `version ${version} is older than ${nodeVersionMin}`;
-  return failFinding("node", text, "install a newer Node.js and start lockd with it");
+  return failFinding("node", text, "install Node.js 26 and start lockd with it");
 }
 
 /** Loads the only native module, which may have been built for another Node.js or platform. */

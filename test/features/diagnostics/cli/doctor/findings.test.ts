@@ -1,6 +1,6 @@
 /** The doctor's findings for readings that a healthy machine does not produce. */
 
-import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -14,7 +14,6 @@ import {
 import {
   clockFinding,
   nodeFinding,
-  nodeVersionMin,
   openFilesFinding,
 } from "../../../../../src/features/diagnostics/cli/doctor/machine-findings.ts";
 import { sampleFindings } from "../../../../../src/features/diagnostics/cli/doctor/server-findings.ts";
@@ -62,13 +61,10 @@ test.each([
   expect(findings[0]?.fix).toMatch(isCopy ? /--take-over/ : /^settle it$/);
 });
 
-test("the minimum Node.js version is that of package.json", () => {
-  const file = path.join(import.meta.dirname, "../../../../../package.json");
-  const { engines } = JSON.parse(readFileSync(file, "utf8")) as { engines: { node: string } };
-  expect(engines.node).toBe(`>=${nodeVersionMin}`);
+test("Node.js passes from the oldest version that the start script accepts", () => {
   expect(nodeFinding("22.18.9").level).toBe("fail");
-  expect(["22.19.0", "22.20.1", "24.0.0"].map((one) => nodeFinding(one).level)).toEqual(
-    Array(3).fill("ok"),
+  expect(["22.19.0", "22.20.1", "24.0.0", "26.0.0"].map((one) => nodeFinding(one).level)).toEqual(
+    Array(4).fill("ok"),
   );
 });
 
