@@ -43,6 +43,8 @@ export async function ownAzure(context: Pick<TestContext, "onTestFinished">) {
     const url = new URL(request.url ?? "", "http://here");
     const bytes = await buffer(request);
     const isList = url.searchParams.get("comp") === "list";
+    // Some proxies support no expectation.
+    if (request.headers.expect !== undefined) return void response.writeHead(417).end();
     const special = azure.before(isList ? "LIST" : `${request.method}`, url.searchParams);
     const [status, headers, body = ""] = special ?? usual(request, url, bytes);
     response.writeHead(status, { ...headers, "content-length": Buffer.byteLength(body) }).end(body);

@@ -91,8 +91,13 @@ class AzureBlobs implements Blobs {
     const { value } = credentials.secret;
     const pipeline = sdk.newPipeline(
       source === "account_key" ? new sdk.StorageSharedKeyCredential(account, value) : undefined,
-      // This proxy is never used. It keeps the SDK from parsing variables, and failing on them.
-      { retryOptions: { maxTries: 1 }, proxyOptions: { host: "http://localhost", port: 0 } },
+      {
+        retryOptions: { maxTries: 1 },
+        // This proxy is never used. It keeps the SDK from parsing variables, and failing on them.
+        proxyOptions: { host: "http://localhost", port: 0 },
+        // After a 503 the SDK would add a round trip to each write, and some proxies refuse that.
+        expectContinueOptions: { mode: "never" },
+      },
     );
     pipeline.factories.push({
       create: (next) => ({
@@ -142,7 +147,7 @@ class AzureBlobs implements Blobs {
       const bytes = await progress.download(readableStreamBody as AsyncIterable<Buffer>);
       const size = range === undefined ? bytes.length : Number(contentRange?.split("/")[1]);
       if (Number.isNaN(size)) throw new NoResponseError("the response ignores the range");
-      const written = timeOf(result.createdOn ?? result.lastModified);
+      const written = timeOf(result.createdOn, result.lastModified);
       return { at: timeOf(result.date), blob: { bytes, size, written } };
     };
     return this.#request("read", read, (at) => ({ at, blob: undefined }), signal);
@@ -160,7 +165,7 @@ class AzureBlobs implements Blobs {
           .filter(({ properties }) => properties.contentLength !== 0)
           .map(({ name, properties }) => ({
             name: name.slice(this.#prefix.length),
-            written: timeOf(properties.createdOn ?? properties.lastModified),
+            written: timeOf(properties.createdOn, properties.lastModified),
           }));
         return { at: timeOf(date), blobs, next: continuationToken || undefined };
       }
@@ -288,8 +293,9 @@ class AzureBlobs implements Blobs {
   }
 }
 
-function timeOf(date: Date | undefined): number {
-  const ms = date?.getTime() ?? Number.NaN;
-  if (Number.isNaN(ms)) throw new NoResponseError("the response tells no time");
+/** The first valid time. For a header that is missing, the SDK returns an invalid date. */
+function timeOf(...dates: readonly (Date | undefined)[]): number {
+  const ms = dates.map((date) => date?.getTime()).find(Number.isFinite);
+  if (ms === undefined) throw new NoResponseError("the response tells no time");
   return ms;
 }
