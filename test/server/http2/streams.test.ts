@@ -6,8 +6,8 @@ import { describe, expect, test } from "vitest";
 import type { Store } from "../../../src/ports/store.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { standsStill, until } from "../../support/until.ts";
-import { tlsFixture } from "../tls/tls-fixture.ts";
-import type { Http2Call, Http2Client } from "../tls-clients.ts";
+import { tlsFixture, user } from "../tls/tls-fixture.ts";
+import { type Http2Call, type Http2Client, presenting } from "../tls-clients.ts";
 
 const { NGHTTP2_INTERNAL_ERROR, NGHTTP2_NO_ERROR } = constants;
 
@@ -39,6 +39,18 @@ function untilWaiters(client: Http2Client, count: number) {
 
 function cancel({ stream }: Http2Call): void {
   stream.destroy(new Error("given up"));
+}
+
+/** Node's own client sends nothing of a request that is reset at once, so these are raw frames. */
+function acquireAndReset(): Buffer {
+  const frame = (type: number, flags: number, streamId: number, payload: Buffer): Buffer =>
+    Buffer.of(0, 0, payload.length, type, flags, 0, 0, 0, streamId, ...payload);
+  // In HPACK: POST, https, the path, the authority, and a content length of 20.
+  const fields = Buffer.from("\x83\x87\x04\x0b/v1/acquire\x01\x01h\x0f\x0d\x0220", "latin1");
+  const settings = frame(4, 0, 0, Buffer.of());
+  const headers = frame(1, constants.NGHTTP2_FLAG_END_HEADERS, 1, fields);
+  const reset = frame(3, 0, 1, Buffer.of(0, 0, 0, NGHTTP2_INTERNAL_ERROR));
+  return Buffer.concat([Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), settings, headers, reset]);
 }
 
 describe("a client that leaves", () => {
@@ -86,9 +98,8 @@ describe("a client that leaves", () => {
 
   test("by a reset right behind its headers leaves no request open", async () => {
     const fixture = await tlsFixture();
-    const client = fixture.http2();
-    await client.ask("/healthz");
-    client.begin("/v1/acquire", { "content-length": "20" }).stream.close(NGHTTP2_INTERNAL_ERROR);
+    const raw = fixture.http1({ ...presenting(user), ALPNProtocols: ["h2"] });
+    raw.socket.write(acquireAndReset());
     await fixture.logged({ event: "http.request.abandoned" });
     await until(() => expect(fixture.server.server.suspects()).toEqual([]));
   });
