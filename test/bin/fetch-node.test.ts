@@ -66,7 +66,7 @@ function downloads(): number {
 function expectRefusal(cause: string, start = allowed()): void {
   const { status, stdout, stderr } = sandbox.run([script, "acquire", "k"], start);
   expect([status, stdout, stderr]).toEqual([1, "(exit 1)\n", expect.stringContaining(cause)]);
-  expect(stderr).toMatch(/^next: install Node\.js 24/m);
+  expect(stderr).toMatch(/^next: install Node\.js 26/m);
 }
 
 test("every system has a pin in the line of Node.js that lockd is developed on", () => {

@@ -90,6 +90,6 @@ test("without a newer Node.js, lockd fails with a message", () => {
   });
   expect([status, stderr]).toEqual([
     1,
-    expect.stringMatching(/22\.19, this is v20\.20\.2\nnext: /),
+    expect.stringMatching(/Node\.js 26, this is v20\.20\.2\nnext: /),
   ]);
 });

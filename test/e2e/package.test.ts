@@ -99,6 +99,8 @@ interface LockedPackage {
   readonly version: string;
   readonly dependencies?: object;
   readonly optionalDependencies?: object;
+  readonly peerDependencies?: object;
+  readonly peerDependenciesMeta?: Record<string, { readonly optional?: boolean }>;
 }
 
 describe("the CycloneDX file", () => {
@@ -149,8 +151,12 @@ describe("the CycloneDX file", () => {
   test("has only what those imports depend on, by the lock file", () => {
     const reached = new Set([...imported(), "node_modules/@oclif/core"]);
     for (const folder of reached) {
-      const { dependencies, optionalDependencies } = locked[folder] ?? {};
-      for (const name of Object.keys({ ...dependencies, ...optionalDependencies })) {
+      const { dependencies, optionalDependencies, peerDependencies } = locked[folder] ?? {};
+      const neededPeers = Object.keys(peerDependencies ?? {}).filter(
+        (name) => locked[folder]?.peerDependenciesMeta?.[name]?.optional !== true,
+      );
+      const names = [...Object.keys({ ...dependencies, ...optionalDependencies }), ...neededPeers];
+      for (const name of names) {
         let above = folder;
         const candidate = (): string => path.posix.join(above, "node_modules", name);
         while (above !== "." && !(candidate() in locked)) above = path.posix.dirname(above);
