@@ -1,7 +1,7 @@
 /** The dashboard over fake lockds, to be run in a terminal: `demo-main SCENARIO`. */
 import { runDashboard } from "../../../src/tui/main.tsx";
 import { capabilitiesOf } from "../../../src/tui/terminal.ts";
-import { FakeSource, type FakeSourceOptions, sampleNowMs } from "./sample-data.ts";
+import { FakeSource, type FakeSourceOptions } from "./sample-data.ts";
 
 interface Scenario {
   readonly servers: readonly FakeSourceOptions[];
@@ -33,8 +33,6 @@ if (scenario.neverFlushes) {
   const write = process.stdout.write.bind(process.stdout);
   process.stdout.write = (chunk: string | Uint8Array) => write(chunk);
 }
-// The screens are compared with saved snapshots.
-Date.now = () => sampleNowMs;
 const names = ["http://lock-1.example:9341", "http://lock-2.example:9341", "island west"];
 process.exitCode = await runDashboard({
   sources: scenario.servers.map((options, at) => ({
