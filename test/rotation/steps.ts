@@ -84,7 +84,8 @@ export function stepsOf(seed: number): Step[] {
       { command: `npm run sim -- --first ${seed}`, minutes: 5 },
       { command: "npm run model", minutes: 7 },
       { command: "npm run sim:scripts:long", minutes: 8 },
-      { command: "npm run sim:scripts -- --compare --seeds 1000", minutes: 5 },
+      { command: "npm run sim:scripts -- --compare", minutes: 3 },
+      { command: "npm run sim:scripts -- --compare --release 0.5.0 --seeds 1000", minutes: 5 },
       { command: "npm run sim:scripts -- --compare --release 0.6.0", minutes: 3 },
     ],
     [

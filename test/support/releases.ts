@@ -7,6 +7,8 @@ export type Release = keyof typeof commits;
 
 export const releases = Object.keys(commits) as readonly Release[];
 
+export const lastRelease = releases.at(-1) as Release;
+
 /** The releases that lack what `version` has added. */
 export function releasesBefore(version: Release): readonly Release[] {
   return releases.slice(0, releases.indexOf(version));

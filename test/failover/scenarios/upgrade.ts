@@ -4,7 +4,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import type * as Library from "../../../src/index.ts";
-import { checkoutOf, type Release, releases } from "../../support/releases.ts";
+import { checkoutOf, lastRelease, type Release } from "../../support/releases.ts";
 import { type Cluster, currentProgram, type Island } from "../harness/cluster.ts";
 import type { Server } from "../harness/server.ts";
 import { Stage } from "../stage.ts";
@@ -76,7 +76,7 @@ async function startCounters(stage: Stage, from: Release): Promise<Counter[]> {
   const { islands, bundles } = stage.cluster;
   const counters: Counter[] = [];
   // The heavier load takes both cores, so only the upgrade that most users make gets it.
-  const pauseMs = from === releases.at(-1) ? 100 : 500;
+  const pauseMs = from === lastRelease ? 100 : 500;
   for (const checkout of [await checkoutOf(from), await checkoutOf("this checkout")]) {
     const entry = pathToFileURL(path.join(checkout, "dist/index.js"));
     const { createClient }: typeof Library = await import(entry.href);

@@ -1,7 +1,7 @@
 /** Random shell scripts against a model: `npm run sim:scripts`. See `test/sim/README.md`. */
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { checkoutOf } from "../../support/releases.ts";
+import { checkoutOf, lastRelease } from "../../support/releases.ts";
 import { regressionSeeds } from "../campaign.ts";
 import { seedsOf } from "../seed-selection.ts";
 import { runCampaign } from "./campaign.ts";
@@ -17,7 +17,7 @@ const { values } = parseArgs({
     examples: { type: "string", default: "1" },
     checkout: { type: "string" },
     compare: { type: "boolean", default: false },
-    release: { type: "string", default: "0.5.0" },
+    release: { type: "string", default: lastRelease },
     trace: { type: "boolean", default: false },
   },
 });

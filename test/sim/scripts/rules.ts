@@ -65,6 +65,7 @@ const brokenIn050: readonly Rule[] = [
 export const brokenInRelease = {
   "0.5.0": brokenIn050,
   "0.6.0": ["childQuiet", "outerLock", "noStorageKey"],
+  "0.7.0": ["namesFreedLock", "runNamesStaged"],
 } satisfies Record<string, readonly Rule[]>;
 
 export type ComparedRelease = keyof typeof brokenInRelease;

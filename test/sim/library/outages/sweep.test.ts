@@ -1,9 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { lastRelease } from "../../../support/releases.ts";
 import type { Patch } from "../../patched-source.ts";
 import { codeOf } from "../mutants.ts";
 import { productCode } from "../simulation.ts";
 import type { LibraryCode } from "../stage.ts";
-import { codeOfRelease, type Law, lastRelease, programs, sweep } from "./sweep.ts";
+import { codeOfRelease, type Law, programs, sweep } from "./sweep.ts";
 
 const timeout = 600_000;
 

@@ -3,7 +3,7 @@
  * told with what is committed. As a program: prints each run, or those of the named programs.
  */
 import path from "node:path";
-import { checkoutOf, type Release, releases } from "../../../support/releases.ts";
+import { checkoutOf, lastRelease, type Release } from "../../../support/releases.ts";
 import { Rng } from "../../rng.ts";
 import { Aborted, Program } from "../program.ts";
 import { playOn, productCode } from "../simulation.ts";
@@ -14,8 +14,6 @@ import { keyPrograms } from "./key-programs.ts";
 import type { Context, OrdinaryProgram, OrdinaryPrograms } from "./ordinary-program.ts";
 
 export const programs: OrdinaryPrograms = { ...keyPrograms, ...jobPrograms, ...joinPrograms };
-
-export const lastRelease = releases.at(-1) as Release;
 
 /** Longer than any program tries to reach its server. */
 const forGoodMs = 90_000;
