@@ -32,7 +32,6 @@ for (const name of [
   "queue-http",
   "ordered-enqueues",
   "typed-jobs",
-  "job-releases",
   "used-store",
 ]) {
   console.log(`== ${name}`);

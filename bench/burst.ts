@@ -4,13 +4,12 @@
  * node bench/burst.ts [--only this,other] [--calls 3000] [--lanes 500] [--limit 60] [--rounds 3]
  *   [--other-build DIRECTORY]
  *
- * Needs `npm run build`. The other build is release 0.4.0 unless another is given.
+ * Needs `npm run build`. The other build is the last release unless another is given.
  */
 import { execFileSync, spawn } from "node:child_process";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
-import { servicesHome } from "../test/support/services.ts";
 import { markdownTable, medianCell, rangeCell, rounded } from "./peers/comparison.ts";
 import type { BurstPlan, BurstResult } from "./support/burst-client.ts";
 import {
@@ -20,7 +19,13 @@ import {
   scratchDirectory,
   startLockd,
 } from "./support/children.ts";
-import { chosenOf, positive, thisCheckout, versionOfBuild } from "./support/options.ts";
+import {
+  chosenOf,
+  otherBuildOption,
+  positive,
+  thisCheckout,
+  versionOfBuild,
+} from "./support/options.ts";
 
 const { values } = parseArgs({
   options: {
@@ -29,7 +34,7 @@ const { values } = parseArgs({
     lanes: { type: "string", default: "500" },
     limit: { type: "string", default: "60" },
     rounds: { type: "string", default: "3" },
-    "other-build": { type: "string", default: path.join(servicesHome, "release-0.4.0") },
+    ...otherBuildOption,
   },
 });
 const calls = positive(values, "calls");

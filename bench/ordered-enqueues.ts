@@ -1,6 +1,7 @@
 /**
  * What the order of a client's enqueues costs: enqueues with groups or unique keys, which wait for
- * earlier ones, against the same load without any. With another built checkout, also against that.
+ * earlier ones, against the same load without any. Also against another build, by default the last
+ * release.
  *
  * node bench/ordered-enqueues.ts [--rounds 3] [--other-build DIRECTORY]; needs `npm run build`
  */
@@ -11,9 +12,10 @@ import { parseArgs } from "node:util";
 import type * as Library from "../src/index.ts";
 import { scratchDirectory, startLockd } from "./support/children.ts";
 import { median, timed } from "./support/median.ts";
+import { otherBuildOption, thisCheckout, versionOfBuild } from "./support/options.ts";
 
 const { values } = parseArgs({
-  options: { rounds: { type: "string", default: "3" }, "other-build": { type: "string" } },
+  options: { rounds: { type: "string", default: "3" }, ...otherBuildOption },
 });
 
 const lanes = 64;
@@ -65,9 +67,9 @@ async function rateOf(client: Library.Lockd, load: (typeof loads)[number], optio
   return (load.messages / ms) * 1_000;
 }
 
-const own = await clientOf(path.join(import.meta.dirname, ".."));
+const own = await clientOf(thisCheckout);
 const otherBuild = values["other-build"];
-const other = otherBuild === undefined ? undefined : await clientOf(otherBuild);
+const other = versionOfBuild(otherBuild) === undefined ? undefined : await clientOf(otherBuild);
 
 for (const load of loads) {
   for (const [name, optionsOf] of Object.entries(keyings)) {

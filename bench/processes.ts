@@ -6,12 +6,11 @@
  *   [--phases locks,backlog,start] [--rounds 3] [--seconds 6] [--warm-up 2] [--jobs 2000]
  *   [--callers 1] [--other-build DIRECTORY]
  *
- * Needs `npm run build`. The other build is release 0.4.0 unless another is given.
+ * Needs `npm run build`. The other build is the last release unless another is given.
  */
 import { loadavg } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { servicesHome } from "../test/support/services.ts";
 import { rounded } from "./peers/comparison.ts";
 import { withPackages } from "./peers/packages.ts";
 import { startOnLoopback } from "./peers/postgres.ts";
@@ -19,7 +18,14 @@ import { type Contender, Fleet } from "./processes/fleet.ts";
 import { type Figures, phases, type Sizes } from "./processes/phases.ts";
 import { figureTables, type Name, type Round, ratioTable } from "./processes/tables.ts";
 import { exitOnSignals, type Measured } from "./support/children.ts";
-import { chosenOf, positive, refuse, thisCheckout, versionOfBuild } from "./support/options.ts";
+import {
+  chosenOf,
+  otherBuildOption,
+  positive,
+  refuse,
+  thisCheckout,
+  versionOfBuild,
+} from "./support/options.ts";
 
 const { values } = parseArgs({
   options: {
@@ -31,7 +37,7 @@ const { values } = parseArgs({
     "warm-up": { type: "string", default: "2" },
     callers: { type: "string", default: "1" },
     jobs: { type: "string", default: "2000" },
-    "other-build": { type: "string", default: path.join(servicesHome, "release-0.4.0") },
+    ...otherBuildOption,
   },
 });
 

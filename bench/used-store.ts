@@ -1,10 +1,10 @@
 /**
  * What a lone program costs without a server, on a shared log that already has keys: this build
- * against a release. The builds take turns, each time on a new store.
+ * against another, by default the last release. The builds take turns, each time on a new store.
  *
  * node bench/used-store.ts [--only postgres,directory,minio] [--keys 3000] [--locks 1000]
- *   [--rounds 3] [--release 0.5.0]; needs Linux, `npm run build`, and `scripts/service.sh install`
- *   of postgres, minio and the release
+ *   [--rounds 3] [--other-build DIRECTORY]; needs Linux, `npm run build`, and
+ *   `scripts/service.sh install` of postgres, minio and the release
  */
 import { execFileSync, fork } from "node:child_process";
 import { once } from "node:events";
@@ -14,7 +14,14 @@ import { PostgresServer } from "../test/support/postgres.ts";
 import { realBucket } from "../test/support/services.ts";
 import { cpuMicrosOf, exitOnSignals, owned, scratchDirectory } from "./support/children.ts";
 import { median } from "./support/median.ts";
-import { chosenOf, positive, refuse, thisCheckout, versionOfBuild } from "./support/options.ts";
+import {
+  chosenOf,
+  otherBuildOption,
+  positive,
+  refuse,
+  thisCheckout,
+  versionOfBuild,
+} from "./support/options.ts";
 import { type StoreProgram, startStoreProgram } from "./support/store-program.ts";
 
 const { values } = parseArgs({
@@ -23,7 +30,7 @@ const { values } = parseArgs({
     keys: { type: "string", default: "3000" },
     locks: { type: "string", default: "1000" },
     rounds: { type: "string", default: "3" },
-    release: { type: "string", default: "0.5.0" },
+    ...otherBuildOption,
   },
 });
 const keys = positive(values, "keys");
@@ -114,10 +121,8 @@ async function measure(checkout: string, place: Place): Promise<Figures> {
 exitOnSignals();
 process.env.LOCKD_CONFIG_DIR = scratchDirectory();
 process.env.XDG_CACHE_HOME = scratchDirectory();
-const services = process.env.TEST_SERVICES ?? path.join(thisCheckout, "tmp/services");
-const release = `release-${values.release}`;
-const checkouts = { own: thisCheckout, old: path.resolve(services, release) };
-const version = versionOfBuild(checkouts.old, `run scripts/service.sh install ${release}`);
+const checkouts = { own: thisCheckout, old: path.resolve(values["other-build"]) };
+const version = versionOfBuild(checkouts.old);
 const names = chosenOf(Object.keys(places) as (keyof typeof places)[], values.only);
 for (const name of version === undefined ? [] : names) {
   const order: (keyof typeof checkouts)[] = ["own", "old"];
@@ -127,7 +132,7 @@ for (const name of version === undefined ? [] : names) {
       results[build].push(await measure(checkouts[build], await places[name]()));
     }
   }
-  console.log(`${name}, ${keys} keys: this build, ${values.release}, ratio (rounds)`);
+  console.log(`${name}, ${keys} keys: this build, ${version}, ratio (rounds)`);
   for (const title of Object.keys(results.own[0] ?? {})) {
     const own = results.own.map((figures) => figures[title] ?? 0);
     const old = results.old.map((figures) => figures[title] ?? 0);

@@ -1,7 +1,6 @@
 /** The arguments of the scripts that run rows: peers.ts and slow-disk.ts. */
 import path from "node:path";
-import { servicesHome } from "../../test/support/services.ts";
-import { positive, refuse } from "../support/options.ts";
+import { otherBuildOption, positive, refuse } from "../support/options.ts";
 import type { Row, Settings } from "./comparison.ts";
 import { rows } from "./rows.ts";
 
@@ -13,7 +12,7 @@ export const rowOptions = {
   messages: { type: "string", default: "30000" },
   documents: { type: "string", default: "100000" },
   only: { type: "string" },
-  "other-build": { type: "string", default: path.join(servicesHome, "release-0.2.0") },
+  ...otherBuildOption,
 } as const;
 
 type Values = Record<Exclude<keyof typeof rowOptions, "only">, string> & { only?: string };

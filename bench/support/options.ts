@@ -1,6 +1,8 @@
 /** Checks of the options that the benchmarks take. */
 import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
+import { lastRelease } from "../../test/support/releases.ts";
+import { servicesHome } from "../../test/support/services.ts";
 
 export function refuse(reason: string): never {
   console.error(reason);
@@ -26,14 +28,17 @@ export function chosenOf<Name extends string>(
 
 export const thisCheckout = path.join(import.meta.dirname, "../..");
 
+/** The checkout that a benchmark compares with. */
+export const otherBuildOption = {
+  "other-build": { type: "string", default: path.join(servicesHome, `release-${lastRelease}`) },
+} as const;
+
 /** The version of a built checkout. If it is not built, this says so and returns undefined. */
-export function versionOfBuild(
-  checkout: string,
-  remedy = "run scripts/service.sh install release-0.4.0, or give --other-build",
-): string | undefined {
+export function versionOfBuild(checkout: string): string | undefined {
   if (existsSync(path.join(checkout, "dist/index.js"))) {
     return JSON.parse(readFileSync(path.join(checkout, "package.json"), "utf8")).version;
   }
+  const remedy = `run scripts/service.sh install release-${lastRelease}, or give --other-build`;
   console.log(`skipped: no lockd is built in ${checkout}; ${remedy}`);
   return undefined;
 }

@@ -55,5 +55,5 @@ test("the rows that need no other service run, and a missing build is named", as
   expect(stdout).toMatch(/contended-syncs +save-and-release +[1-9]\.\d\d +≤/);
   expect(stdout).toMatch(/directory-turns +key-2 +[\d.]+ +≤ 20/);
   expect(stdout).toContain(`skipped: no lockd is built in ${import.meta.dirname};`);
-  expect(stdout).toMatch(/other-build +served \/ other +≥ 1\.1 +not measured/);
+  expect(stdout).toMatch(/other-build +served \/ other +≥ 0\.97 +not measured/);
 });

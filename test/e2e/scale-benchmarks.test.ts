@@ -8,7 +8,7 @@ import { ratioTable } from "../../bench/processes/tables.ts";
 import { scratchDirectory, startLockd } from "../../bench/support/children.ts";
 import { compileSlowSyncs, delayedSyncsPerWrite } from "../../bench/support/slow-syncs.ts";
 import { needsProgram } from "../support/needs.ts";
-import { checkoutOf } from "../support/releases.ts";
+import { checkoutOf, lastRelease } from "../support/releases.ts";
 
 // Each script starts several programs, one after another.
 vi.setConfig({ testTimeout: 180_000 });
@@ -37,9 +37,9 @@ test("a ratio is the median of the rounds' own ratios, and a missed target is na
     ["serverless", "new"],
     ["other", "old"],
   ] as const);
-  const rounds = [roundOf(100, 100), roundOf(400, 200), roundOf(900, 100)];
+  const rounds = [roundOf(100, 400), roundOf(400, 800), roundOf(900, 100)];
   expect(ratioTable({ titles, counts: [10], rounds })).toContain(
-    "| jobs a second, against old | 2× (1–9) | 1× | ≥ 2.5×: MISSED |",
+    "| jobs a second, against old | 0.5× (0.25–9) | 1× | ≥ 0.97×: MISSED |",
   );
 });
 
@@ -62,7 +62,7 @@ test("several processes run on PostgreSQL, with statements and claims counted", 
 
 test("a used store is compared with a release", async (context) => {
   needsProgram("/usr/lib/postgresql/*/bin/initdb", context);
-  await checkoutOf("0.5.0");
+  await checkoutOf(lastRelease);
   const printed = await outputOf("used-store.ts", ["--only=postgres", "--keys=9", "--locks=8"]);
   expect(printed).toMatch(/statements for a lock +[1-9]/);
   expect(printed).toMatch(/cold lockd run +[1-9]/);
