@@ -7,8 +7,11 @@ import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { restartMsMax } from "../calls/holder-calls.ts";
 
-/** Calls that only give something back wait this long, from the first call that has failed. */
+/** Calls that only give something back wait this long, from the first call that has waited. */
 const givingBackMsMax = 2 * restartMsMax;
+
+/** A call that has failed sooner, such as a health check, has not waited. */
+const waitedMsMin = restartMsMax / 2;
 
 /** For an exception to get from one clean-up to the next, through a `finally` with some I/O. */
 const unwindingMsMax = 100;
@@ -62,6 +65,7 @@ export class RecentFailures {
   /** A call has failed its program. That does not count if a server has responded since a miss. */
   noteFailure({ sinceMs, isRefused = false, isBrief = false }: FailedCall): void {
     if (this.#missedAtMs === undefined) return;
+    const earlierEndsMs = this.#limitOfCallAt(sinceMs);
     this.#failedAtMs = this.#clock.monotonicMs();
     this.#isOutage ||= isRefused;
     if (isRefused) this.refusedAtMs = this.#failedAtMs;
@@ -69,7 +73,15 @@ export class RecentFailures {
     else if (this.#givingBackEndsMs === undefined) {
       this.#forgetting = this.#clock.schedule(0, () => (this.#givingBackEndsMs = undefined));
     }
-    this.#givingBackEndsMs ??= Math.max(sinceMs, this.#missedAtMs) + givingBackMsMax;
+    const hasWaited = this.#failedAtMs - sinceMs >= waitedMsMin;
+    const endsMs = hasWaited ? Math.max(sinceMs, this.#missedAtMs) + givingBackMsMax : Infinity;
+    this.#givingBackEndsMs = Math.min(endsMs, earlierEndsMs);
+  }
+
+  /** Only waits in a row add up. After a pause, the client may be in another outage. */
+  #limitOfCallAt(startedMs: number): number {
+    const isInRow = startedMs - this.#failedAtMs < restartMsMax;
+    return isInRow ? (this.#givingBackEndsMs ?? Infinity) : Infinity;
   }
 
   /** `startedMs` is when the program made the call, unless the library made it by itself. */
@@ -83,17 +95,17 @@ export class RecentFailures {
   /** For a call that begins now. `usedAtMs`: when its holder last had a call that succeeded. */
   preceding(usedAtMs: number): PrecedingFailure | undefined {
     const clock = this.#clock;
-    const endsMs = this.#givingBackEndsMs;
     const unwoundMs = clock.monotonicMs() - this.#outlastedAtMs;
     const isUnwinding = usedAtMs <= this.#failedAtMs && unwoundMs < unwindingMsMax;
-    if (endsMs === undefined && !isUnwinding) return undefined;
+    if (this.#givingBackEndsMs === undefined && !isUnwinding) return undefined;
+    const endsMs = this.#limitOfCallAt(clock.monotonicMs());
     const misses = this.#misses;
     const isOutlasted = (): boolean =>
       this.#missedAtMs === undefined && (isUnwinding || this.#misses > misses);
     return {
       isOutage: this.#isOutage || isUnwinding,
       isOutlasted,
-      leftMs: () => (endsMs ?? Infinity) - clock.monotonicMs(),
+      leftMs: () => endsMs - clock.monotonicMs(),
       handOn: () => {
         // The time between clean-ups adds up, or a steady series of them would never get past it.
         if (isOutlasted())

@@ -64,7 +64,7 @@ describe("the sweep finds", { timeout }, () => {
     [
       "a rollback that gives up after one wait",
       "as before",
-      "withLease, 3 s after a failure",
+      "withLease",
       [failures, "2 * restartMsMax", "restartMsMax"],
     ],
     [
