@@ -28,6 +28,8 @@ export class SentMessages {
   readonly #sent = new Map<string, Sent>();
   /** The ids that an implicit delivery or a running `transaction` of this client will decide. */
   readonly #held = new BusySet<string>();
+  /** The ids under which this client has taken a message, until that is settled. */
+  readonly #taken = new BusySet<string>();
   #pruneAt = idsMax;
   #hasWarned = false;
 
@@ -62,6 +64,16 @@ export class SentMessages {
   /** Call when the transaction is decided, or its work has failed. */
   forget(txnId: string): void {
     this.#sent.delete(txnId);
+    this.#taken.delete(txnId);
+  }
+
+  addDelivery(txnId: string): void {
+    if (this.#taken.size >= idsMax) this.#taken.clear();
+    this.#taken.add(txnId);
+  }
+
+  hasDelivery(txnId: string): boolean {
+    return this.#taken.has(txnId);
   }
 
   beginHold(txnId: string): void {

@@ -210,7 +210,7 @@ async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Pr
 async function commit(session: Session, signal: AbortSignal | undefined): Promise<void> {
   const { lease } = session;
   const { clock, closeTimeoutMs, failureRetries, backoff, random } = lease.options;
-  if (!session.isGivenUp) includeSentMessages(lease);
+  if (!session.isGivenUp) includeSentMessages(lease, session.hasOtherKeys);
   const isUnknown = (error: unknown): boolean => isOutcomeUnknown(error) && lease.dirty;
   // Repeats the commit, not the handler: committing twice is the same as once.
   const policy: RetryPolicy = (error, failures) => {

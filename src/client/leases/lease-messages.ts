@@ -6,9 +6,12 @@ import type { HeldLease } from "./held-lease.ts";
  * Call when the work under the lease has returned, so that its commit includes the messages. An id
  * that the caller has named may serve more work, and is not decided for their sake.
  */
-export function includeSentMessages(lease: HeldLease): void {
+export function includeSentMessages(lease: HeldLease, hasOtherKeys: boolean): void {
   const { txnId, joined } = lease.info;
-  if (lease.over || joined || !sentMessagesOf(lease.options).areStaged(txnId)) return;
+  const sent = sentMessagesOf(lease.options);
+  if (lease.over || joined || !sent.areStaged(txnId)) return;
+  // The program still holds another part, whose release or ack decides.
+  if (hasOtherKeys || sent.hasDelivery(txnId)) return;
   lease.commitsMessages = lease.confirmedChanges === 0;
   lease.dirty = true;
 }
@@ -26,6 +29,8 @@ export function afterRelease(lease: HeldLease, release: Release = {}): Promise<v
   const { txnId, key, joined } = lease.info;
   const { rollback, isOfWork, hasOtherKeys } = release;
   const sent = sentMessagesOf(lease.options);
+  // As with a rollback by the id, the program knows the outcome.
+  if (rollback && !isOfWork && !lease.isReleasedUnasked) sent.endHold(txnId);
   if (!sent.has(txnId)) return undefined;
   if (rollback && joined && isOfWork) return void sent.discard(txnId);
   // The commit of a joined lease fails unless it includes them. Any other may be made alone.

@@ -250,7 +250,7 @@ function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Pr
     },
     commit() {
       if (session.isGivenUp) throw closedError();
-      includeSentMessages(lease);
+      includeSentMessages(lease, session.hasOtherKeys);
       if (signal === undefined) return session.release();
       const unknown = (reason: unknown): unknown =>
         isUnsent(lease.releasing) && !lease.mayHaveCommitted ? reason : asUnknown(reason);

@@ -40,7 +40,7 @@ export function afterSettlement(
 ): Promise<void> | undefined {
   const sent = sentMessagesOf(options);
   const isImplicit = txnState === undefined;
-  if (isImplicit) sent.endHold(txnId);
+  if (isImplicit || !isAck) sent.endHold(txnId);
   if (!isImplicit || !isAck) sent.forget(txnId);
   if (!sent.has(txnId)) return undefined;
   return sent.warnIfLeft(txnId, `the ack of message ${messageId} of ${queue}`);

@@ -46,6 +46,9 @@ async function isStandalone(lockd: Pick<Lockd, "islands">, call: LockdCall): Pro
   }
 }
 
+/** Clients that may not `explain`. They do not ask again, because a server logs each refusal. */
+const withoutExplain = new WeakSet<Transactions>();
+
 /** The state of a transaction, without deciding it. @throws txn_not_found */
 export async function txnState(
   transactions: Transactions,
@@ -53,13 +56,16 @@ export async function txnState(
   call?: LockdCall,
   txnLocal?: boolean,
 ): Promise<TxnState> {
-  try {
-    return (await transactions.explain({ txnId, txnLocal }, call)).state;
-  } catch (error) {
-    if (!(error instanceof ForbiddenError)) throw error;
-    // A replay needs rights on the transaction's own namespaces only, and does only what is due.
-    return (await transactions.replay({ txnId }, call)).state;
+  if (!withoutExplain.has(transactions)) {
+    try {
+      return (await transactions.explain({ txnId, txnLocal }, call)).state;
+    } catch (error) {
+      if (!(error instanceof ForbiddenError)) throw error;
+      withoutExplain.add(transactions);
+    }
   }
+  // A replay needs rights on the transaction's own namespaces only, and does only what is due.
+  return (await transactions.replay({ txnId }, call)).state;
 }
 
 /** As `txnState`, but undefined if the transaction is unknown, or hidden from this certificate. */

@@ -4,7 +4,7 @@ import { apiErrorOf } from "../../../src/api/errors.ts";
 import { silentLogger } from "../../../src/client/calls/client-options.ts";
 import { clientOver } from "../../../src/client/client.ts";
 import type { LockdClient } from "../../../src/client/types.ts";
-import { defineQueue } from "../../../src/index.ts";
+import { defineQueue, type LeaseSession, type QueueMessage } from "../../../src/index.ts";
 import { until } from "../../support/until.ts";
 import { advancing, lostResponse, sessionFixture } from "../leases/session-fixture.ts";
 
@@ -77,6 +77,32 @@ describe.each(Object.entries(runners))("%s with an unchanged key", (_name, run) 
     const { client, other, sent, warnings } = fixture();
     await run(client, (txnId) => other.enqueue("out", "x", { txnId }));
     expect([await sent(), warnings]).toEqual([0, []]);
+  });
+
+  test("leaves a joined key that is still in use to its own release", async () => {
+    const { client, sent, warnings } = fixture();
+    const joined = Promise.withResolvers<LeaseSession>();
+    await run(client, async (txnId) => {
+      const second = await client.acquire("second", { txnId });
+      await second.save(1);
+      await client.enqueue("out", "x", { txnId });
+      joined.resolve(second);
+    });
+    expect([await client.loadOr("second", null), await sent()]).toEqual([null, 0]);
+    await (await joined.promise).saveAndRelease(2);
+    expect([await client.load("second"), await sent(), warnings]).toEqual([2, 1, []]);
+  });
+
+  test("leaves a joined delivery to its own nack", async () => {
+    const { client, job, sent } = fixture();
+    const joined = Promise.withResolvers<QueueMessage>();
+    await run(client, async (txnId) => {
+      joined.resolve(await job(txnId));
+      await client.enqueue("out", "x", { txnId });
+    });
+    await (await joined.promise).nack();
+    const jobs = await Array.fromAsync(client.queues.peek("in"));
+    expect([jobs.length, await sent()]).toEqual([1, 0]);
   });
 
   test("warns if nested work has failed and so rolled its message back", async () => {
@@ -337,6 +363,29 @@ describe("a transaction that changes nothing itself", () => {
       return tx.txnId;
     });
     expect((await client.txn.replay(await run)).state).toBe(call);
+  });
+
+  test.each(["release", "nack"])("resolves after its own rollback by a %s", async (how) => {
+    const { client, job } = fixture();
+    let runs = 0;
+    await client.transaction(async ({ txnId }) => {
+      runs += 1;
+      if (how === "nack") return await (await job(txnId)).nack();
+      const lease = await client.acquire("k", { txnId });
+      await lease.save(1);
+      await lease.release({ rollback: true });
+    });
+    expect([runs, await client.loadOr("k", null)]).toEqual([1, null]);
+  });
+
+  test("asks only once for an explanation that its certificate is refused", async () => {
+    const { client, lockd, other, sent } = fixture();
+    const refusal = apiErrorOf("namespace_forbidden", "no right", { status: 403 });
+    const explain = vi.spyOn(lockd.transactions, "explain").mockRejectedValue(refusal);
+    for (const text of ["a", "b"]) {
+      await client.transaction(({ txnId }) => other.enqueue("out", text, { txnId }));
+    }
+    expect([explain.mock.calls.length, await sent()]).toEqual([1, 2]);
   });
 
   test("asks the store only if its id was read, and decides only if it must", async () => {
