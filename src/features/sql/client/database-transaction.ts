@@ -67,6 +67,10 @@ export class RunningDatabaseTransaction<Handle>
     return this.#checked;
   }
 
+  protected override get hasWorkElsewhere(): boolean {
+    return this.sqlTransaction.isBegun;
+  }
+
   async #checkAndWriteRows(): Promise<void> {
     await this.sqlTransaction.finishStatements();
     const others = [...this.#others.values()];
