@@ -25,7 +25,11 @@ const blockingProgram = `
   const shop = await lockd.postgres(pool);
   await shop.transaction(async (tx) => {
     await tx.sql((db) => db.query("UPDATE jobs SET done = true WHERE name = 'blocked'"));
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 45_000);
+    await tx.sql((db) => {
+      const unread = db.query("SELECT repeat('x', 1000) FROM generate_series(1, 40000)");
+      setTimeout(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50_000));
+      return unread;
+    });
   }, { ttlMs: 1000 });
   await lockd.close();
   await pool.end();`;
@@ -41,7 +45,8 @@ test("a vanished machine's rows are freed, and a live holder commits", async (co
     '{lost-idle,lost-busy,away-idle,away-busy,slow-reader,blocked}'::text[]) name`);
   const start = (host: Host, name: string, ttl: string, rest: string) => {
     host.write(name, `lockd sql "UPDATE jobs SET done = true WHERE name = '${name}'"\n${rest}`);
-    const places = `--server http://db:9341 --postgres ${url}`;
+    // The run's own probes would end its connection after a cut of 20 s.
+    const places = `--server http://db:9341 --postgres '${url}?keepalives=0'`;
     return host.start(`lockd run ${name} --ttl ${ttl} ${places} -- sh -e ${name}`);
   };
   const idle = "until [ -e /mnt/shared/mended ]; do sleep 1; done";
@@ -53,13 +58,14 @@ test("a vanished machine's rows are freed, and a live holder commits", async (co
     Number(await psql(`SELECT count(*) FROM pg_stat_activity WHERE ${where}`));
   await until(async () => (await count("wait_event = 'PgSleep'")) === 1);
   start(lost, "lost-idle", "10s", "sleep 300");
-  start(lost, "lost-busy", "10s", busy);
+  start(lost, "lost-busy", "10s", 'lockd sql "SELECT pg_sleep(300)"');
   const live = [start(away, "away-idle", "100s", idle), start(away, "away-busy", "100s", busy)];
   const updated = "state = 'idle in transaction' AND query LIKE '%-idle%'";
-  await until(async () => (await count(`wait_event = 'advisory' OR ${updated}`)) === 4);
+  const waiting = `wait_event IN ('advisory', 'PgSleep') OR ${updated}`;
+  await until(async () => (await count(waiting)) === 5);
 
   const [, mend] = await Promise.all([cut(db, lost), cut(db, away)]);
-  await psql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
+  await psql("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE objid = 1 AND granted");
   await gate;
   near.write("blocking.mjs", blockingProgram);
   live.push(near.start("node blocking.mjs"));

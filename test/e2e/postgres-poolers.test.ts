@@ -87,6 +87,17 @@ test("the URL's schema holds behind a pooler that ignores options", async (conte
   expect(await shop.orders()).toEqual(["public"]);
 });
 
+test("behind that pooler, the role's other schemas stay in the path", async (context) => {
+  const shop = await Shop.open(context);
+  const pooler = await (await sharedPostgres(context)).pooler(context, { ignores: "options" });
+  context.onTestFinished(() => pooler.stop());
+  await shop.db.query("CREATE SCHEMA sales; CREATE SCHEMA extensions");
+  await shop.db.admin(`ALTER DATABASE ${shop.db.name} SET search_path = public, extensions`);
+  const url = `${shop.db.at(pooler.port).bareUrl}?schema=sales`;
+  const { stdout } = await shop.supervise("run k", "lockd sql 'SHOW search_path'", url).ended;
+  expect(stdout).toContain("sales, public, extensions");
+});
+
 test("the schema outlasts a RESET, and yields to a path in the options", async (context) => {
   const shop = await Shop.open(context);
   await shop.db.query("CREATE SCHEMA staging; CREATE SCHEMA own");
@@ -98,7 +109,7 @@ test("the schema outlasts a RESET, and yields to a path in the options", async (
   expect((await own.ended).stdout).toContain('"own"');
 });
 
-test("a run keeps probing behind a pooler, and with the URL's own keep-alive", async (context) => {
+test("a run probes its database all the time, unless the URL says otherwise", async (context) => {
   const shop = await Shop.open(context);
   const pooler = await (await sharedPostgres(context)).pooler(context);
   context.onTestFinished(() => pooler.stop());
@@ -108,7 +119,7 @@ test("a run keeps probing behind a pooler, and with the URL's own keep-alive", a
     return [...new Set(stderr.match(/(?<=^keep-alive ).*/gm))];
   };
   const direct = shop.db.bareUrl;
-  expect(await settingsWith(direct)).toEqual(["after 10000 ms", "after 65000 ms", "off"]);
+  expect(await settingsWith(direct)).toEqual(["after 10000 ms"]);
   expect(await settingsWith(shop.db.at(pooler.port).bareUrl)).toEqual(["after 10000 ms"]);
   expect(await settingsWith(`${direct}?keepalives_idle=7`)).toEqual(["after 7000 ms"]);
   expect(await settingsWith(`${direct}?keepalives=0`)).toEqual([]);

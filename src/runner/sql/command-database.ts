@@ -24,7 +24,6 @@ export class CommandDatabase {
   /** Set by `listen`. */
   socketPath = "";
   readonly #recovery: Recovery<PoolClient>;
-  readonly #serverProbes: boolean;
   /** The transactions whose commands are running, by id. */
   readonly #open = new Map<string, CommandSql>();
   #server: Server | undefined;
@@ -35,9 +34,8 @@ export class CommandDatabase {
   /** True from a failure of the database until it has passed a check. */
   #isSuspect = false;
 
-  constructor(recovery: Recovery<PoolClient>, serverProbes: boolean) {
+  constructor(recovery: Recovery<PoolClient>) {
     this.#recovery = recovery;
-    this.#serverProbes = serverProbes;
   }
 
   /** Only the directory's permissions keep other users out. @throws UsageError */
@@ -84,8 +82,7 @@ export class CommandDatabase {
 
   /** Takes statements for this transaction until its `finish`. */
   open(txnId: string, ttlMs: number): CommandSql {
-    const keepAlive = { ttlMs, serverProbes: this.#serverProbes };
-    const sql = new CommandSql(this.#recovery, txnId, keepAlive, () => this.#open.delete(txnId));
+    const sql = new CommandSql(this.#recovery, txnId, ttlMs, () => this.#open.delete(txnId));
     this.#open.set(txnId, sql);
     return sql;
   }

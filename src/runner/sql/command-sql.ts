@@ -12,23 +12,11 @@ import type { StoreTransaction } from "../../client/txn/txn-ports.ts";
 import type { Recovery } from "../../features/sql/client/recovery.ts";
 import { SqlTransaction } from "../../features/sql/client/sql-transaction.ts";
 import { databaseFailure, sqlState } from "../../features/sql/platform/failures.ts";
-import { silenceMsOf } from "../../features/sql/platform/keep-alive.ts";
 import { describeFailure } from "../../platform/text.ts";
 import type { SqlFailure, SqlRequest, Statement, StatementResult } from "./sql-socket.ts";
 import { refuseStatement, runStatement } from "./statement.ts";
 
-interface KeepAlive {
-  /** Of the command's lease. */
-  readonly ttlMs: number;
-  /** True if the server's probes reach this process. */
-  readonly serverProbes: boolean;
-}
-
-/** Linux refuses a longer time before the first probe. */
-const probeDelayMsMax = 32_767_000;
-
 export class CommandSql {
-  readonly #keepAlive: KeepAlive;
   readonly #recovery: Recovery<PoolClient>;
   readonly #onFinish: () => void;
   readonly #transaction: SqlTransaction<PoolClient>;
@@ -41,17 +29,11 @@ export class CommandSql {
   #failure: LockdError | undefined;
 
   /** `onFinish` is called when no more statements may come. */
-  constructor(
-    recovery: Recovery<PoolClient>,
-    txnId: string,
-    keepAlive: KeepAlive,
-    onFinish: () => void,
-  ) {
-    this.#keepAlive = keepAlive;
+  constructor(recovery: Recovery<PoolClient>, txnId: string, ttlMs: number, onFinish: () => void) {
     this.#recovery = recovery;
     this.#onFinish = onFinish;
     this.#statements = new SerialQueue(recovery.clock);
-    this.#transaction = new SqlTransaction(recovery, txnId, () => keepAlive.ttlMs);
+    this.#transaction = new SqlTransaction(recovery, txnId, () => ttlMs);
   }
 
   get isBegun(): boolean {
@@ -128,22 +110,8 @@ export class CommandSql {
       this.#assertNotFailed();
       if (this.#lost !== undefined) throw this.#lost;
       const rows = new RowBatches(db.connection.stream, socket);
-      this.#setProbing(db, true);
-      return runStatement(db, statement, (row) => rows.add(row)).finally(() => {
-        rows.end();
-        this.#setProbing(db, false);
-      });
+      return runStatement(db, statement, (row) => rows.add(row)).finally(() => rows.end());
     });
-  }
-
-  /**
-   * Node.js closes a connection whose probes fail for 10 s, which a lease may well outlast. So this
-   * side probes only when a statement has been without a response for a long time.
-   */
-  #setProbing(db: PoolClient, isOn: boolean): void {
-    const { ttlMs, serverProbes } = this.#keepAlive;
-    const delayMs = Math.min(silenceMsOf(ttlMs), probeDelayMsMax);
-    if (serverProbes) (db.connection.stream as Socket).setKeepAlive(isOn, delayMs);
   }
 
   #assertNotFailed(): void {

@@ -10,7 +10,7 @@ const unavailable = { code: "database_unavailable" };
 async function setUp() {
   const { shop, server } = await databaseFixture();
   const { recovery } = Object(shop);
-  return { server, recovery, database: new CommandDatabase(recovery, false) };
+  return { server, recovery, database: new CommandDatabase(recovery) };
 }
 
 test("in an outage, no job is taken until the database is back", async () => {

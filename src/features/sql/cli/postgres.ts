@@ -85,7 +85,7 @@ export interface RecoveryUse {
 export async function withRecovery<T>(
   database: NamedDatabase,
   { lockd, mode, transactions, say, onSettled }: RecoveryUse,
-  use: (recovery: Recovery<PoolClient>, forwarder: Forwarder, pool: Pool) => Promise<T>,
+  use: (recovery: Recovery<PoolClient>, forwarder: Forwarder) => Promise<T>,
 ): Promise<T> {
   const { postgresAdapter } = await import("../client/postgres/adapter.ts");
   const { Recovery } = await import("../client/recovery.ts");
@@ -106,16 +106,7 @@ export async function withRecovery<T>(
   const { Forwarder } = await import("../client/outbox/forwarder.ts");
   const forwarder = new Forwarder({ ...deps, lockd, place }, adapter.outbox);
   const close = () => Promise.all([recovery.close(), forwarder.close()]);
-  return await use(recovery, forwarder, pool).finally(close);
-}
-
-/**
- * True if lockd may leave the probing of a transaction's connection to the server. A pooler does
- * not pass the server's probes on, and a keep-alive that the URL sets stays as it is.
- */
-async function serverProbes({ url }: NamedDatabase, pool: Pool): Promise<boolean> {
-  const { isBehindPooler } = await import("../client/postgres/pooler.ts");
-  return !/[?&]keepalives(=0|_idle=)/.test(url) && !(await isBehindPooler(pool));
+  return await use(recovery, forwarder).finally(close);
 }
 
 /** The named database, as `lockd run` and `lockd work` take it. */
@@ -129,11 +120,9 @@ export async function runnerDatabase(input: ConnectInput): Promise<RunnerDatabas
       const onSettled = ({ txnId, state }: TxnResult) =>
         say(`settled transaction ${txnId}, which waited for the database: ${state}`);
       const options = { lockd, mode, transactions, say, onSettled };
-      return await withRecovery(database, options, async (recovery, forwarder, pool) => {
-        // Beside the two loops, this question would need one more connection.
-        const commandDatabase = new CommandDatabase(recovery, await serverProbes(database, pool));
+      return await withRecovery(database, options, async (recovery, forwarder) => {
         await Promise.all([recovery.start(), forwarder.start()]);
-        return await use(commandDatabase);
+        return await use(new CommandDatabase(recovery));
       });
     },
   };

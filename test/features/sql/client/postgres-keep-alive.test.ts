@@ -15,7 +15,7 @@ async function shown(db: pg.Pool | pg.PoolClient): Promise<string> {
 }
 
 async function opened(context: TestContext) {
-  if (process.platform !== "linux") context.skip("needs TCP_USER_TIMEOUT");
+  if (process.platform !== "linux") context.skip("needs the keep-alive of Linux");
   const pool = (await freshDatabase(context)).pool({ max: 1 });
   const lockd = await openLockd({ store: "mem://" });
   context.onTestFinished(() => lockd.close());
@@ -26,12 +26,35 @@ test("the keep-alive follows the TTL, and ends with the transaction", async (con
   const { pool, shop } = await opened(context);
   const before = await shown(pool);
   const withTtl = (ttlMs?: number) => shop.transaction((tx) => tx.sql(shown), { ttlMs });
-  expect(await withTtl(12_000)).toBe("10 1 30 30000");
-  expect(await withTtl(13_000)).toBe("10 1 31 31000");
-  expect(await withTtl()).toBe("10 1 65 65000");
-  expect(await withTtl(3_600_000)).toBe("10 38 99 3725000");
-  expect(await withTtl(30 * 86_400_000)).toBe("10 60 127 2147483647");
+  expect(await withTtl(25_000)).toBe("10 1 30 0");
+  expect(await withTtl(26_000)).toBe("10 1 31 0");
+  expect(await withTtl()).toBe("10 1 35 0");
+  expect(await withTtl(3_600_000)).toBe("10 37 98 0");
+  expect(await withTtl(30 * 86_400_000)).toBe(before);
   expect(await shown(pool)).toBe(before);
+});
+
+test("stricter settings of the database stay, and laxer ones do not", async (context) => {
+  const { lockd } = await opened(context);
+  const database = await freshDatabase(context);
+  const settings = ["keepalives_idle = 20", "keepalives_interval = 5", "keepalives_count = 4"];
+  for (const setting of [...settings, "user_timeout = 5000"]) {
+    await database.admin(`ALTER DATABASE ${database.name} SET tcp_${setting}`);
+  }
+  const shop = await lockd.postgres(database.pool());
+  const withTtl = (ttlMs: number) => shop.transaction((tx) => tx.sql(shown), { ttlMs });
+  expect(await withTtl(35_000)).toBe("20 5 4 5000");
+  expect(await withTtl(34_000)).toBe("10 1 39 5000");
+});
+
+test("a role needs no right to version()", async (context) => {
+  const { lockd } = await opened(context);
+  const database = await freshDatabase(context);
+  await database.admin("REVOKE EXECUTE ON FUNCTION version() FROM PUBLIC");
+  const pool = database.pool();
+  await expect(pool.query("SELECT version()")).rejects.toThrow("permission denied");
+  const shop = await lockd.postgres(pool);
+  expect(await shop.transaction((tx) => tx.sql(shown))).toBe("10 1 35 0");
 });
 
 test("a statement does not outlive its connection, unless the role decides", async (context) => {
@@ -57,7 +80,7 @@ test("the longest lease counts, also in a further database", async (context) => 
     await tx.acquire({ key: "k", ttlMs: 600_000 });
     return [await tx.sql(shown), await tx.on(further).sql(shown)];
   });
-  expect(found).toEqual(["10 8 91 725000", "10 8 91 725000"]);
+  expect(found).toEqual(["10 7 87 0", "10 7 87 0"]);
 });
 
 test("a lease in another store counts too", async (context) => {
@@ -69,7 +92,7 @@ test("a lease in another store counts too", async (context) => {
     await tx.on(shopInWest).acquire({ key: "k", ttlMs: 600_000 });
     return await tx.sql(shown);
   });
-  expect(found).toBe("10 8 91 725000");
+  expect(found).toBe("10 7 87 0");
 });
 
 test("a consumer's transaction follows the lease of its message", async (context) => {
@@ -80,19 +103,19 @@ test("a consumer's transaction follows the lease of its message", async (context
     {
       queue: "jobs",
       database: shop,
-      subscribe: { visibilityMs: 20_000 },
+      subscribe: { visibilityMs: 40_000 },
       handler: async ({ tx }) => found.resolve(await tx.sql(shown)),
     },
   ]);
-  expect(await found.promise).toBe("10 1 45 45000");
+  expect(await found.promise).toBe("10 1 45 0");
 });
 
 test("a command's transaction follows its lease", async (context) => {
-  if (process.platform !== "linux") context.skip("needs TCP_USER_TIMEOUT");
+  if (process.platform !== "linux") context.skip("needs the keep-alive of Linux");
   const shop = await Shop.open(context);
   await shop.run(["enqueue", "jobs", "--data=a"]);
   for (const words of ["run k --ttl 40s", "work jobs --max 1 --visibility 40s"]) {
     const { stdout } = await shop.supervise(words, `lockd sql "${show}"`).ended;
-    expect(stdout).toContain("10 1 85 85000");
+    expect(stdout).toContain("10 1 45 0");
   }
 });

@@ -103,8 +103,9 @@ class PostgresAdapter implements DatabaseAdapter<unknown> {
     this.#timeoutMs = limits.timeoutMs;
     const idle = `set_config('idle_in_transaction_session_timeout', '${limits.idleMs}', true)`;
     this.#settings = `${synchronous}, ${idle} AS idle`;
-    this.#searchPath =
-      schema === "public" ? [] : [`SET LOCAL search_path = ${literal(schema)}, public`];
+    // Behind such a pooler the session has its role's path, on which programs may rely.
+    const path = [...new Set([schema, ...identity.schemas, "public"])].map(literal).join(", ");
+    this.#searchPath = schema === "public" ? [] : [`SET LOCAL search_path = ${path}`];
   }
 
   async begin(txnId?: string, ttlMs?: number): Promise<DecidingTransaction<unknown>> {

@@ -8,7 +8,7 @@ import {
   isConnectionLost,
   sqlState,
 } from "../../platform/failures.ts";
-import { connectionCheckSql, keepAliveSql } from "../../platform/keep-alive.ts";
+import { connectionCheckSql, keepAliveSql, silenceMsOf } from "../../platform/keep-alive.ts";
 import { duplicateStates, literal } from "../../platform/statements.ts";
 import {
   type Connections,
@@ -48,8 +48,10 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
   current_setting('transaction_read_only') AS frozen, pg_is_in_recovery()::text AS standby,
   current_setting('max_prepared_transactions') AS slots, to_regnamespace('lockd')::text AS schema,
   current_setting('application_name') AS application, current_user::text AS username,
-  (current_setting('client_connection_check_interval', true) = '0'
-    AND version() LIKE '%linux%')::text AS unwatched,
+  (current_setting('client_connection_check_interval', true) = '0')::text AS unwatched,
+  (current_setting('tcp_keepalives_idle')::bigint + current_setting('tcp_keepalives_count')::bigint
+    * current_setting('tcp_keepalives_interval')::bigint)::text AS silence,
+  array_to_json(current_schemas(false))::text AS schemas,
   coalesce(has_schema_privilege(to_regnamespace('lockd')::oid, 'CREATE'),
     has_database_privilege(current_database(), 'CREATE'))::text AS creates,
   (SELECT count(*) ${ourTables})::text AS tables,
@@ -60,9 +62,23 @@ const survey = `SELECT current_database()::text AS name, quote_ident(current_use
 
 export async function surveyOf(connections: Connections): Promise<Row> {
   const [[found] = []] = await connections.alone([survey]);
-  if (found?.version !== undefined) return { ...found, cluster: await clusterSql(connections) };
-  const message = "the driver's query(t, text) must return each row as an object";
-  throw new LockdConfigError("invalid_option", message);
+  if (found?.version === undefined) {
+    const message = "the driver's query(t, text) must return each row as an object";
+    throw new LockdConfigError("invalid_option", message);
+  }
+  const isUnwatched = found.unwatched === "true" && (await canCheckConnections(connections));
+  return { ...found, unwatched: `${isUnwatched}`, cluster: await clusterSql(connections) };
+}
+
+/** Some systems refuse the setting. `version()` names the system, but a role may not call it. */
+async function canCheckConnections(connections: Connections): Promise<boolean> {
+  try {
+    await connections.alone([connectionCheckSql]);
+    return true;
+  } catch (error) {
+    if (/^(0A|22|42)/.test(sqlState(error) ?? "")) return false;
+    throw error;
+  }
 }
 
 /** An expression for the cluster's number. A hosted service may forbid the function, or lack it. */
@@ -164,10 +180,17 @@ export class Identity {
   readonly fingerprint: string;
   /** The `application_name` of the program's sessions. */
   readonly application: string;
+  /** The existing schemas in the `search_path` of the program's sessions. */
+  readonly schemas: readonly string[];
   /** True if the server can check a connection during a statement, but is not set to. */
   readonly #isUnwatched: boolean;
+  /** After how long the server's own probes end a silent connection; 0 if it does not say. */
+  readonly #ownSilenceMs: number;
 
-  constructor({ name: database, username, cluster, application, unwatched }: Row, id: string) {
+  constructor(found: Row, id: string) {
+    const { name: database, username, cluster, application, unwatched } = found;
+    this.#ownSilenceMs = Number(found.silence) * 1000;
+    this.schemas = JSON.parse(found.schemas ?? "[]");
     this.#isUnwatched = unwatched === "true";
     this.application = application ?? "";
     this.fingerprint = `(SELECT concat_ws('/', ${cluster}, oid, 'lockd.identity'::regclass::oid)
@@ -183,7 +206,10 @@ export class Identity {
 
   /** The statements by which the server ends the transaction of a machine that has vanished. */
   keepAlive(ttlMs = 0): string[] {
-    return [...keepAliveSql(ttlMs), ...(this.#isUnwatched ? [connectionCheckSql] : [])];
+    const silenceMs = silenceMsOf(ttlMs);
+    const isStricter = this.#ownSilenceMs > 0 && this.#ownSilenceMs <= silenceMs;
+    const probes = isStricter ? [] : keepAliveSql(silenceMs);
+    return [...probes, ...(this.#isUnwatched ? [connectionCheckSql] : [])];
   }
 
   /** As `here`, but with no row in a database that has another fingerprint. */
