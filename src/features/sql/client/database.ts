@@ -5,6 +5,7 @@ import { reasonOf } from "../../../api/usage-error.ts";
 import { invalidOption } from "../../../client/arguments/argument-checks.ts";
 import { checkCalls } from "../../../client/arguments/checked-calls.ts";
 import { type ClientLogger, warnProgram } from "../../../client/calls/client-options.ts";
+import { closeTimeoutMsDefault } from "../../../client/calls/common-options.ts";
 import type { QueueCalls } from "../../../client/queue/queue-calls.ts";
 import { runTransaction, transactionParameters } from "../../../client/txn/run-transaction.ts";
 import type { RunOptions } from "../../../client/txn/running-transaction.ts";
@@ -144,10 +145,12 @@ class ClientDatabase<Handle> implements Database<Handle>, OpenedDatabase<Handle>
   }
 
   async #close(): Promise<void> {
-    const { clock, logger, givenCloseTimeoutMs: limitMs } = this.client.options;
+    const { clock, logger, givenCloseTimeoutMs = Infinity } = this.client.options;
+    // A program may have chosen a short limit for its handlers, and still count on its messages.
+    const limitMs = Math.max(givenCloseTimeoutMs, closeTimeoutMsDefault);
     // A test's clock jumps ahead when its client closes, but the database takes real time.
     const closing = this.forwarder?.close(limitMs, clock.isManual ? new SystemClock() : clock);
-    const [left] = await Promise.all([closing, this.recovery.close(limitMs)]);
+    const [left] = await Promise.all([closing, this.recovery.close()]);
     if (left === undefined) return;
     logger.warn("client.outbox.delayed", { count: left.count, error: left.cause });
     process.emitWarning(leftRowsWarning(left), { type: "LockdWarning", code: "LOCKD_OUTBOX" });

@@ -152,12 +152,9 @@ export class Recovery<Handle> {
   }
 
   /** Stops, and deletes the finished rows. Never rejects. */
-  async close(limitMs = waitMsMax): Promise<void> {
+  async close(): Promise<void> {
     this.#closing.abort();
-    await this.#briefly(
-      Promise.all(this.#loops).then(() => this.#deleteRows()),
-      limitMs,
-    );
+    await this.#briefly(Promise.all(this.#loops).then(() => this.#deleteRows()));
   }
 
   async #settleFirst(): Promise<void> {
@@ -371,9 +368,9 @@ export class Recovery<Handle> {
   }
 
   /** Waits a short time for work that goes on by itself afterwards, and logs its failure. */
-  async #briefly(work: Promise<unknown>, limitMs = waitMsMax): Promise<void> {
+  async #briefly(work: Promise<unknown>): Promise<void> {
     const logged = work.catch((error: unknown) => this.#warn(error));
-    await withinGrace(this.clock, logged, AbortSignal.abort(), Math.min(limitMs, waitMsMax));
+    await withinGrace(this.clock, logged, AbortSignal.abort(), waitMsMax);
   }
 
   #warn(error: unknown): void {

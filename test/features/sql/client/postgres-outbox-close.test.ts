@@ -1,7 +1,6 @@
 /** What closing a client does with its rows in the outbox, on a real PostgreSQL. */
 import { expect, type TestContext, test, vi } from "vitest";
 import { internalsOf } from "../../../../src/client/client.ts";
-import { postgresAdapter } from "../../../../src/features/sql/client/postgres/adapter.ts";
 import { openLockd } from "../../../../src/index.ts";
 import { pause } from "../../../../src/platform/pause.ts";
 import { openTestLockd } from "../../../../src/testing/testing.ts";
@@ -40,25 +39,16 @@ test("leases are released first, and closeTimeoutMs ends the forwarding", async 
   expect(messages).toEqual([expect.stringMatching(text)]);
 });
 
-test("closeTimeoutMs also ends the deletion of outcome rows", async (context) => {
-  const pool = (await freshDatabase(context)).pool();
-  const adapter = await postgresAdapter(pool);
-  const clock = new ManualClock();
-  const lockd = await openLockd({ store: "mem://", clock, closeTimeoutMs: 500 });
-  context.onTestFinished(() => lockd.close());
-  const forget = vi.spyOn(adapter, "forget").mockReturnValue(new Promise(() => {}));
-  const shop = await lockd.database(adapter);
-  await shop.transaction(async (tx) => {
-    await tx.enqueue("mails", "x");
-    await tx.sql((db) => db.query("SELECT 1"));
+test("a short closeTimeoutMs leaves the rows their five seconds", async (context) => {
+  const database = await freshDatabase(context);
+  const { lockd, shop, inTransaction, warnings } = await program(context, database, (logger) =>
+    openLockd({ store: "mem://", logger, closeTimeoutMs: 1 }),
+  );
+  await inTransaction(async (t) => {
+    for (let count = 0; count < 300; count += 1) await shop.enqueue(t, "mails", `${count}`);
   });
-  const closed = vi.fn();
-  void shop.close().then(closed);
-  await clock.advance(499);
-  expect([forget.mock.calls.length, closed.mock.calls.length]).toEqual([1, 0]);
-  await clock.advance(1);
-  expect.soft(closed).toHaveBeenCalled();
-  await clock.advance(5_000);
+  await lockd.close();
+  expect([await rowCount(database), warnings]).toEqual([0, []]);
 });
 
 test("only this program's waiting rows are counted", async (context) => {
