@@ -7,7 +7,8 @@ import { isPermanent } from "../../../client/queue/permanent-error.ts";
 import { isFatal } from "../../../client/queue/retry-pauses.ts";
 import type { RunOptions } from "../../../client/txn/running-transaction.ts";
 import type { HandlerFailure } from "../../../client/txn/txn-ports.ts";
-import { untilAborted } from "../../../platform/pause.ts";
+import { pause, untilAborted } from "../../../platform/pause.ts";
+import { isRefusedConnection } from "../platform/failures.ts";
 import { type OpenedDatabase, RunningDatabaseTransaction } from "./database-transaction.ts";
 
 /** Without a delay, idle workers would use up the deliveries of a job that gets no connection. */
@@ -16,6 +17,8 @@ const refusedDelayMs = 1_000;
 export class DatabaseMessages<Handle> extends MessageTransactions<
   RunningDatabaseTransaction<Handle>
 > {
+  /** Set if a handler has replaced the error of a refused connection. No restart counts that. */
+  #awaitsDatabase = false;
   readonly #database: OpenedDatabase<Handle>;
 
   constructor(database: OpenedDatabase<Handle>) {
@@ -30,7 +33,16 @@ export class DatabaseMessages<Handle> extends MessageTransactions<
     // Otherwise an outage would use up the deliveries of the first message.
     if (this.mustPause) await untilAborted(this.#database.recovery.probe(), signal);
     this.mustPause = false;
+    while (this.#awaitsDatabase) {
+      this.#awaitsDatabase = await untilAborted(this.#isRefusing(), signal);
+      if (this.#awaitsDatabase) await pause(this.client.options.clock, refusedDelayMs, signal);
+      signal.throwIfAborted();
+    }
     return new RunningDatabaseTransaction(this.#database, options);
+  }
+
+  #isRefusing(): Promise<boolean> {
+    return this.#database.recovery.probe().then(() => false, isRefusedConnection);
   }
 
   protected override isFailure(error: unknown): boolean {
@@ -56,7 +68,8 @@ export class DatabaseMessages<Handle> extends MessageTransactions<
     // These errors are the handler's own, and a pause for a fatal one would end the whole group.
     const isOwnFault = isPermanent(error) || isFatal(error);
     const isRefused = failed && sql.couldNotBegin && !isOwnFault;
-    if (isRefused || (!isConflict && sql.isTransient(error))) {
+    this.#awaitsDatabase = isRefused && !sql.isTransient(error);
+    if (!isConflict && sql.isTransient(error)) {
       // The same error, such as a closed connection, may concern this message or all of them.
       await this.#database.recovery.probe().catch(() => {
         this.mustPause = true;

@@ -209,6 +209,28 @@ test("a worker pauses in an outage although its handler throws an error of its o
   expect(attempts).toEqual([1]);
 });
 
+test("that pause does not count towards the restarts of its group", async () => {
+  const { shop, client, server, clock } = await databaseFixture();
+  await client.enqueue("orders", "1");
+  server.crash();
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      restart: { maxFailures: 2 },
+      handler: async ({ message, tx }) => {
+        await tx
+          .sql((db) => db.insert("orders", `${message.attempts}:${message.failureAttempts}`))
+          .catch((cause: unknown) => Promise.reject(new Error("the order has failed", { cause })));
+      },
+    },
+  ]);
+  await clock.advance(60_000);
+  server.restart();
+  await clock.advance(2_000);
+  expect(server.table("orders")).toEqual(["2:0"]);
+});
+
 test("a handler's invalid call in an outage fails its job, and not the group", async () => {
   const { shop, client, server, clock } = await databaseFixture();
   await client.enqueue("orders", "1");
