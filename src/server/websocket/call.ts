@@ -5,6 +5,7 @@ import { type Caller, permissionsFor } from "../../api/access.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { joinExact } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
+import type { AcquireRequest } from "../../api/keys.ts";
 import type { ResponseReader } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
@@ -65,12 +66,13 @@ interface CallDependencies {
  * - Stalled (`#stalledSince`): the window is empty, or the connection is congested. The stream goes
  *   on when there is room. It ends if the connection is retired, and fails after `breakOff`.
  * - Suspended: a subscription of a silent client has left the engine. It is stalled until `resume`,
- *   and then subscribes again. The client notices nothing, and so stays on the WebSocket.
+ *   and then subscribes again. The client notices nothing, and so stays on the WebSocket. A limited
+ *   wait for a key is suspended in the same way, but only until its limit.
  * - Ended: `session.end` has sent the last packet, which is a result, an error or the bare id.
  *
  * `cancel` may come in any state. It sets `#isCancelled` for good and aborts `signal`, but does not
  * end the call: the engine may still finish, and then its result is sent. `dismiss` aborts
- * `signal` too. It suspends a subscription, and ends any other wait with an error.
+ * `signal` too. It suspends those two calls, and ends any other wait with an error.
  *
  * These always hold:
  *
@@ -94,7 +96,7 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   #name = "";
   #abort: AbortController | undefined;
   #isCancelled = false;
-  /** From `dismiss` until a subscription has left the engine. */
+  /** From `dismiss` until a suspended call has left the engine. */
   #isDismissed = false;
   #isClientSilent = false;
   /** True once the client has been told that its stream is open. */
@@ -245,9 +247,31 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
       await this.#stream(route, request);
       return session.end(this.id, `[${this.id}]`);
     }
-    const result = await run(router.lockd, request, this);
+    const isLimited = this.operation === keyCalls.acquire && Object(request).blockSeconds > 0;
+    const result = await (isLimited
+      ? this.#acquireWithinLimit(route, request)
+      : run(router.lockd, request, this));
     this.result = result;
     session.end(this.id, `[${this.id},${printJson(writeFields(form.response, result as Json))}]`);
+  }
+
+  /**
+   * The library would not repeat a wait that has run out during its silence. So a dismissed call
+   * tries once more without waiting: at its limit, or as soon as its client is back.
+   */
+  async #acquireWithinLimit({ run }: WebSocketRoute, request: AcquireRequest): Promise<unknown> {
+    const { router } = this.#deps;
+    const { clock } = router;
+    const endsMs = clock.monotonicMs() + (request.blockSeconds ?? 0) * 1000;
+    try {
+      return await run(router.lockd, request as never, this);
+    } catch (error) {
+      if (!this.#isDismissed || !(error instanceof ClientGone)) throw error;
+    }
+    const timer = clock.schedule(Math.max(endsMs - clock.monotonicMs(), 0), () => this.resume());
+    const mayTry = await this.#outlastSuspension().finally(() => timer.cancel());
+    if (!mayTry) throw failure("use_http", "this connection is closing");
+    return await run(router.lockd, { ...request, blockSeconds: -1 } as never, this);
   }
 
   /** Opens a stream and sends it, and does so again after each suspension. */
@@ -268,7 +292,7 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
     if (!this.#isStreaming) throw failure("use_http", "this connection is closing");
   }
 
-  /** True if the subscription was suspended, and its client is back and has room. */
+  /** True if the call was suspended, and its client is back and has room. */
   async #outlastSuspension(): Promise<boolean> {
     while (this.#isDismissed && !this.#isCancelled) {
       this.#isDismissed = false;
@@ -323,7 +347,10 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
       session.end(this.id, `[${this.id}]`);
       return;
     }
-    const error = this.#isDismissed && cause instanceof ClientGone ? this.#dismissal() : cause;
+    const error =
+      this.#isDismissed && cause instanceof ClientGone
+        ? failure("use_http", "the server ended the wait, because this client was silent for 30 s")
+        : cause;
     const { status, body } = errorResponse(error);
     this.#status = status;
     // A failure that concerns a message carries that message's correlation id.
@@ -331,16 +358,6 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
     const state = (error instanceof LockdApiError && error.qrfState) || undefined;
     const json = printJson({ ...body, status, correlation_id: cid, qrf_state: state });
     session.end(this.id, `[${this.id},null,${json}]`);
-  }
-
-  /** After `use_http` the library would begin a limited wait for a key anew, and then time out. */
-  #dismissal(): LockdError {
-    const isLimited =
-      this.operation === keyCalls.acquire && Object(this.parsedRequest).blockSeconds > 0;
-    return failure(
-      isLimited ? "waiting" : "use_http",
-      "the server ended the wait, because this client was silent for 30 s",
-    );
   }
 
   #observedRequest({ form: { operation } }: WebSocketRoute): ObservedRequest {

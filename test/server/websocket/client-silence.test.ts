@@ -1,5 +1,6 @@
 /** What a server does with the calls of a WebSocket client that sends nothing. */
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { SystemClock } from "../../../src/platform/clock.ts";
 import { RawWebSocket } from "../../support/raw-websocket.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { until } from "../../support/until.ts";
@@ -13,7 +14,8 @@ const held = { key: "k", owner: "w", ttl_seconds: 600, block_seconds: 0 };
 const empty = { queue: "q", owner: "w", wait_seconds: 0 };
 
 async function served({ autoPong = false } = {}) {
-  const server = await startRealServer({});
+  const clock = new SystemClock();
+  const server = await startRealServer({ clock });
   onTestFinished(() => server.stop());
   const { lockd } = server;
   const keys = ["k", "k/1", "k/2"];
@@ -23,7 +25,7 @@ async function served({ autoPong = false } = {}) {
   const client = await RawWebSocket.open(server.url, { autoPong });
   const waiters = async () => (await lockd.status({ key: "k" })).waiters ?? 0;
   const consumers = async () => (await lockd.queues.stats({ queue: "q" })).waitingConsumers;
-  return { server, lockd, lease, client, waiters, consumers };
+  return { server, clock, lockd, lease, client, waiters, consumers };
 }
 
 /** The first check finds the client's last bytes, and the others find none. */
@@ -33,7 +35,6 @@ function staySilent(seconds: number): void {
 
 test.each([
   ["acquire", held, "use_http"],
-  ["acquire", { ...held, block_seconds: 600 }, "waiting"],
   ["x.await-slot", { key: "k", owner: "w", slots: 2 }, "use_http"],
   ["queue.dequeue", empty, "use_http"],
   ["queue.dequeueWithState", empty, "use_http"],
@@ -49,6 +50,48 @@ test.each([
   expect(await client.answer(1)).toMatchObject({ error });
   expect([await waiters(), await consumers()]).toEqual([0, 0]);
   expect(await client.call("status", { key: "k" })).toMatchObject({ owner: "holder" });
+});
+
+/** A limited wait for a key, whose client has fallen silent. */
+async function suspendedAcquire() {
+  const given = await served();
+  const { client, lockd, lease, waiters, clock } = given;
+  client.send([1, "acquire", { ...held, block_seconds: 600 }]);
+  await until(async () => (await waiters()) === 1);
+  const schedule = vi.spyOn(clock, "schedule");
+  staySilent(30);
+  const [, reachLimit] = await until(
+    () => schedule.mock.calls.find(([delayMs]) => delayMs > 400_000 && delayMs <= 600_000) ?? false,
+  );
+  return { ...given, reachLimit, free: () => lockd.release(lease as never) };
+}
+
+test("a limited wait gets no key during its silence, but a free one at its limit", async () => {
+  const { client, lockd, free, reachLimit } = await suspendedAcquire();
+  await free();
+  staySilent(60);
+  expect(await lockd.status({ key: "k" })).toMatchObject({ fencingToken: 1 });
+  reachLimit();
+  expect(await client.answer(1)).toMatchObject({ owner: "w", fencing_token: 2 });
+});
+
+test("it fails at its limit if the key is still held", async () => {
+  const { client, waiters, reachLimit } = await suspendedAcquire();
+  reachLimit();
+  expect([await client.answer(1), await waiters()]).toMatchObject([{ error: "waiting" }, 0]);
+});
+
+test("it gets a free key as soon as its client is back", async () => {
+  const { client, free } = await suspendedAcquire();
+  await free();
+  client.socket.pong();
+  expect(await client.answer(1)).toMatchObject({ owner: "w", fencing_token: 2 });
+});
+
+test("it does not hold up a server that stops", async () => {
+  const { client, server } = await suspendedAcquire();
+  await server.stop();
+  expect(await client.answer(1)).toMatchObject({ error: "use_http" });
 });
 
 test.each(["queue.subscribe", "queue.subscribeWithState"])(

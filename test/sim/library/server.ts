@@ -68,9 +68,10 @@ function routeOf(name: string): WebSocketRoute {
 }
 
 /** A router without rights, limits and logs. */
-function routerOf({ lockd }: SimNode, isStandby: boolean): Router {
+function routerOf({ lockd, clock }: SimNode, isStandby: boolean): Router {
   const router = {
     lockd,
+    clock,
     log: { recordSuccess() {}, recordFailure() {} },
     correlationIdFor: (given: unknown) => given ?? "sim",
     callerOf() {},

@@ -52,7 +52,7 @@ export async function playVanish(stage: Stage): Promise<void> {
     }
     return program;
   });
-  const blocked = playBlock(stage, cold, serveCold);
+  const blocked = Promise.all([playBlock(stage, cold, serveCold), playLimitedWait(stage)]);
   for (const program of lost) {
     await scheduler.sleep(rng.between(500, 8_000));
     stage.note(`${program.name} vanishes`);
@@ -84,6 +84,23 @@ async function playBlock(stage: Stage, target: Target, serve: () => Promise<void
   if (!(await Promise.race([served, scheduler.sleep(servedMsMax)]))) {
     stage.oracle.violate("progress", program.name, "it is not served after its block");
   }
+}
+
+/** A key that comes free within a limited wait is granted, although the block outlasts the wait. */
+async function playLimitedWait(stage: Stage): Promise<void> {
+  const { rng, scheduler } = stage;
+  const serve = await withhold(stage, { name: "late", leaseMs: 0 });
+  const program = connect(stage, "late", { mayLosePlace: true });
+  const served = program.client.withLease("late", () => {}, { ttlMs: 300_000, waitMs: 60_000 });
+  const lastThawMs = scheduler.now + 74_000;
+  await scheduler.sleep(rng.between(500, 5_000));
+  program.process.freeze();
+  await scheduler.sleep(rng.between(20_000, 50_000));
+  await serve();
+  // The client itself gives up 15 s after the end of its wait.
+  await scheduler.sleep(rng.between(1_000, lastThawMs - scheduler.now));
+  program.thaw();
+  await served.catch((error: unknown) => stage.oracle.violate("progress", "late", String(error)));
 }
 
 /** Waits in each way, and with a worker. The list has a promise for each that must be served. */
@@ -125,7 +142,7 @@ function connect(stage: Stage, name: string, { pings = true, mayLosePlace = fals
   };
   const dismiss = (call: { dismiss(): void }): void => {
     if (!mayLosePlace) oracle.violate("order", name, "a silence below 30 s has cost it its place");
-    oracle.count(`waits of ${name === "blocked" ? name : "vanished"} programs ended`);
+    oracle.count(`waits of ${name.startsWith("lost") ? "vanished" : "blocked"} programs ended`);
     call.dismiss();
   };
   const check = code.silenceCheckOf({
