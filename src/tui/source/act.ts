@@ -61,9 +61,13 @@ async function changeLetters(lockd: Lockd, action: LetterChange, signal: AbortSi
       .slice(0, left);
     // Name each by its id: a call for the whole queue would include newer dead letters.
     const changeOne = ({ messageId }: DeadLetter) => change({ messageId }).catch(unlessGone);
-    if (kind === "purge") await Promise.all(counted.map(changeOne));
-    // One at a time: a listing does not name the groups, which must keep their order.
-    else for (const letter of counted) await changeOne(letter);
+    // A group must keep its order, so its letters are redriven one at a time.
+    const runs = Map.groupBy(counted, (letter) => (kind === "redrive" && letter.group) || letter);
+    await Promise.all(
+      [...runs.values()].map(async (run) => {
+        for (const letter of run) await changeOne(letter);
+      }),
+    );
     left -= counted.length;
     cursor = page.cursor;
   } while (cursor !== undefined && left > 0);

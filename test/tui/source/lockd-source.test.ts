@@ -275,3 +275,21 @@ test("a redrive keeps the order of a group whose first payload is large", async 
   await source.act({ kind: "redrive", ...jobs, count: 2, isAtLeast: false }, signal);
   expect([await takeSize("ack"), await takeSize("ack")]).toEqual([9_000, 1]);
 });
+
+test("a redrive does not wait for the letters of other groups, or without one", async () => {
+  const { engine, source } = made();
+  for (const group of [undefined, undefined, "a", "b"]) {
+    await engine.queues.enqueue({ ...jobs, group, maxAttempts: 1 }, Buffer.alloc(1));
+    const [delivery] = await engine.queues.dequeue({ ...jobs, owner: "w", waitSeconds: 1 });
+    await engine.queues.nack({ ...delivery });
+  }
+  const redrive = engine.queues.redrive.bind(engine.queues);
+  const begunAtEnds: number[] = [];
+  const calls = vi.spyOn(engine.queues, "redrive").mockImplementation(async (request) => {
+    const result = await redrive(request);
+    begunAtEnds.push(calls.mock.calls.length);
+    return result;
+  });
+  await source.act({ kind: "redrive", ...jobs, count: 4, isAtLeast: false }, signal);
+  expect(begunAtEnds).toEqual([4, 4, 4, 4]);
+});
