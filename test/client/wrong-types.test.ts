@@ -18,9 +18,11 @@ const { createClient, openLockd, defineQueue, startConsumers }: Loose = library;
 let count = 0;
 const newName = (): string => `name-${++count}`;
 const object = { a: 1 };
-const notText = [17, 0, true, object, [17], 17n, Number.NaN, () => {}];
+const notText = [17, 0, true, object, [17], 17n];
+/** These only get a warning, because a request leaves them out. */
+const droppedByJson = [Number.NaN, () => {}, new Date(Number.NaN)];
 const notDecimal = [true, object, [], new Date(0), () => {}];
-const notAttributes = [new Date(0), 17n, () => {}];
+const notAttributes = [new Date(0), 17n];
 const anything = [17, true, object, [17]];
 const daily = { cron: "@daily", queue: "q" };
 
@@ -59,18 +61,18 @@ const trials: readonly Trial[] = [
     name: "queue-signatures: dedupeKey",
     call: (lockd, dedupeKey) => lockd.enqueue("q", "x", { dedupeKey }),
     refused: notText,
-    accepted: [null, false, ""],
+    accepted: [null, false, "", ...droppedByJson],
   },
   {
     name: "queue-signatures: dedupeKey of one message of many",
     call: (lockd, dedupeKey) => lockd.enqueueMany("q", [{ payload: "x", dedupeKey }]),
     refused: notText,
-    accepted: [null, false],
+    accepted: [null, false, ...droppedByJson],
   },
   {
     name: "queue-signatures: attributes",
     call: (lockd, attributes) => lockd.enqueue("q", "x", { attributes }),
-    refused: [17, true, [17], Number.NaN, ...notAttributes],
+    refused: [17, true, [17], ...notAttributes],
     accepted: [
       null,
       object,
@@ -287,6 +289,12 @@ describe.each<[string, (options: object) => Loose]>([
     expect(again.duplicate).toBe(true);
   });
 
+  test("NaN is no dedupe key", async () => {
+    const [lockd, queue] = [await open(), newName()];
+    await lockd.enqueue(queue, "x", { dedupeKey: Number.NaN });
+    expect((await lockd.enqueue(queue, "x", { dedupeKey: Number.NaN })).duplicate).toBeFalsy();
+  });
+
   test("a bigint as ifVersion is a condition", async () => {
     const saving = underLease(await open(), (lease) => lease.save(2, { ifVersion: 7n }));
     await expect(saving).rejects.toMatchObject({ code: "version_conflict" });
@@ -322,6 +330,16 @@ test("a Map as attributes is a warning, and its job is sent", async () => {
   await lockd.enqueue("q", "x", { attributes: new Map([["a", 1]]) });
   expect(String(emitted.mock.calls)).toContain("attributes must be a plain object");
 });
+
+test.each([Infinity, function build() {}])(
+  "a server gets a job without attributes %o",
+  async (attributes) => {
+    await using lockd = createClient({ endpoints: server.url, ...remote });
+    const queue = newName();
+    await lockd.enqueue(queue, "x", { attributes });
+    expect((await lockd.dequeue(queue, { owner: "w" })).attributes).toEqual({});
+  },
+);
 
 test("the sentence names the element of an array that is no string", () => {
   expect(() => createClient({ endpoints: [server.url, undefined] })).toThrow(

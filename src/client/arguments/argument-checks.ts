@@ -52,14 +52,17 @@ const kindChecks = {
     expected: "a string, bytes, a stream, an array or a plain object (not an instance of a class)",
     is: (value) => isBody(value) || isJsonPayload(value),
   },
-  dedupeKey: { expected: "a string or false", is: isDedupeKey },
+  dedupeKey: { expected: "a string or false", is: isDedupeKey, onlyWarns: isDroppedByJson },
   decimal: { expected: "a whole number", is: isDecimal },
   texts: { expected: "a string or an array of strings", is: isTexts, onlyWarns: () => false },
   attributes: {
     expected: "a plain object (Object.fromEntries makes one of a Map)",
     is: survivesJson,
     // With a Map or a promise the job arrives, although without its attributes.
-    onlyWarns: (value) => value instanceof Promise || (isObject(value) && Symbol.iterator in value),
+    onlyWarns: (value) =>
+      value instanceof Promise ||
+      isDroppedByJson(value) ||
+      (isObject(value) && Symbol.iterator in value),
   },
   // A program may have run for long with a wrong logger, because lockd rarely logs.
   logger: {
@@ -263,6 +266,11 @@ function isBody(value: unknown): boolean {
   if (typeof value === "string" || typeof value === "function" || value === null) return true;
   if (ArrayBuffer.isView(value) || value instanceof Blob) return true;
   return isObject(value) && Symbol.asyncIterator in value;
+}
+
+/** True for a function, NaN or an invalid date, which a request would leave out. */
+export function isDroppedByJson(value: unknown): boolean {
+  return orUndefined(() => JSON.stringify([value])) === "[null]";
 }
 
 /** An object passes if JSON makes a string of it, as of a Date or a database's object id. */

@@ -4,7 +4,7 @@
  */
 import { JsonText } from "../../api/json-text.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { isJsonPayload, isObject, type Options } from "./argument-checks.ts";
+import { isDroppedByJson, isJsonPayload, isObject, type Options } from "./argument-checks.ts";
 
 /** A shallow copy of a plain object. An instance may have getters, and stays as it is. */
 export function copyOfOptions<Value>(value: Value): Value {
@@ -62,7 +62,7 @@ export function copyOfJson<Value>(value: Value): Value {
 
 /** A dedupe key as a server receives it: an object, such as a Date, becomes its JSON string. */
 export function copyOfDedupeKey(key: string | false | undefined): string | undefined {
-  if (key === false) return undefined;
+  if (key === false || isDroppedByJson(key)) return undefined;
   return isObject(key) ? JSON.parse(JSON.stringify(key)) : key;
 }
 
