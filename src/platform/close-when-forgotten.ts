@@ -14,6 +14,9 @@ interface Resource {
 const freeOfChargeMax = 128;
 const chargeBytes = 256 * 1024;
 
+/** A program that keeps its bodies must not run into a limit on its address space. */
+const chargedMax = 1_024;
+
 /** The resources that are not closed yet, with the memory that they have reserved. */
 const open = new Map<Resource, Uint8Array | undefined>();
 
@@ -33,7 +36,8 @@ export function closeWhenForgotten(resource: Resource): () => Promise<void> {
     closed ??= resource.close();
     return closed;
   };
-  open.set(resource, open.size < freeOfChargeMax ? undefined : Buffer.allocUnsafeSlow(chargeBytes));
+  const isCharged = open.size >= freeOfChargeMax && open.size < freeOfChargeMax + chargedMax;
+  open.set(resource, isCharged ? Buffer.allocUnsafeSlow(chargeBytes) : undefined);
   forgotten.register(close, resource, close);
   return close;
 }

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { closeWhenForgotten } from "../../src/platform/close-when-forgotten.ts";
 import { collectGarbage } from "../support/open-resources.ts";
 import { until } from "../support/until.ts";
@@ -31,4 +31,13 @@ test("a loop that forgets resources and needs no memory does not pile them up", 
     await nextTurn();
   }
   expect(open).toBeLessThan(1_500);
+});
+
+test("resources that a program keeps reserve at most 256 MiB", async () => {
+  const reserving = vi.spyOn(Buffer, "allocUnsafeSlow");
+  onTestFinished(() => reserving.mockRestore());
+  const closes = Array.from({ length: 3_000 }, () => closeWhenForgotten({ close: async () => {} }));
+  const bytes = reserving.mock.calls.reduce((sum, [size]) => sum + size, 0);
+  await Promise.all(closes.map((close) => close()));
+  expect(bytes).toBeLessThanOrEqual(256 * 1024 * 1024);
 });
