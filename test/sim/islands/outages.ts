@@ -48,7 +48,7 @@ export interface Outage {
 function transferMsMax({ layout }: Stage, { how, latencyMs = 0, changesVoters }: Outage): number {
   const { timeoutMs, attempts, clientWaitMs } = layout.fanOut;
   // Such a leader still coordinates for the others, and gets no confirmation from one participant.
-  const fanOutMs = how === "cut from one" && clientWaitMs === undefined ? attempts * timeoutMs : 0;
+  const fanOutMs = how === "cut from one" ? (clientWaitMs ?? attempts * timeoutMs) : 0;
   // New voters that the leader has not started wait for a reconciler, whose polls wait for it.
   const startMs = changesVoters === true ? 4 * timeoutMs : 0;
   return 3_000 + 20 * latencyMs + fanOutMs + startMs;
