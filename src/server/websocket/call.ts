@@ -257,21 +257,29 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
 
   /**
    * The library would not repeat a wait that has run out during its silence. So a dismissed call
-   * tries once more without waiting: at its limit, or as soon as its client is back.
+   * joins the line again when its client is back, or tries once more at its limit.
    */
   async #acquireWithinLimit({ run }: WebSocketRoute, request: AcquireRequest): Promise<unknown> {
     const { router } = this.#deps;
     const { clock } = router;
     const endsMs = clock.monotonicMs() + (request.blockSeconds ?? 0) * 1000;
-    try {
-      return await run(router.lockd, request as never, this);
-    } catch (error) {
-      if (!this.#isDismissed || !(error instanceof ClientGone)) throw error;
+    let { blockSeconds } = request;
+    for (;;) {
+      try {
+        return await run(router.lockd, { ...request, blockSeconds } as never, this);
+      } catch (error) {
+        if (!this.#isDismissed || !(error instanceof ClientGone)) throw error;
+      }
+      let isOver = false;
+      const timer = clock.schedule(Math.max(endsMs - clock.monotonicMs(), 0), () => {
+        isOver = true;
+        this.resume();
+      });
+      const mayTry = await this.#outlastSuspension().finally(() => timer.cancel());
+      if (!mayTry) throw failure("use_http", "this connection is closing");
+      const leftSeconds = Math.ceil((endsMs - clock.monotonicMs()) / 1000);
+      blockSeconds = isOver || leftSeconds <= 0 ? -1 : leftSeconds;
     }
-    const timer = clock.schedule(Math.max(endsMs - clock.monotonicMs(), 0), () => this.resume());
-    const mayTry = await this.#outlastSuspension().finally(() => timer.cancel());
-    if (!mayTry) throw failure("use_http", "this connection is closing");
-    return await run(router.lockd, { ...request, blockSeconds: -1 } as never, this);
   }
 
   /** Opens a stream and sends it, and does so again after each suspension. */

@@ -75,6 +75,16 @@ test("a limited wait gets no key during its silence, but a free one at its limit
   expect(await client.answer(1)).toMatchObject({ owner: "w", fencing_token: 2 });
 });
 
+test("the time that it has waited before its silence counts towards that limit", async () => {
+  const { client, clock, waiters } = await served();
+  client.send([1, "acquire", { ...held, block_seconds: 600 }]);
+  await until(async () => (await waiters()) === 1);
+  const monotonicMs = clock.monotonicMs.bind(clock);
+  vi.spyOn(clock, "monotonicMs").mockImplementation(() => (monotonicMs() + 600_000) as never);
+  staySilent(30);
+  expect(await client.answer(1)).toMatchObject({ error: "waiting" });
+});
+
 test("it fails at its limit if the key is still held", async () => {
   const { client, waiters, reachLimit } = await suspendedAcquire();
   reachLimit();
@@ -85,6 +95,14 @@ test("it gets a free key as soon as its client is back", async () => {
   const { client, free } = await suspendedAcquire();
   await free();
   client.socket.pong();
+  expect(await client.answer(1)).toMatchObject({ owner: "w", fencing_token: 2 });
+});
+
+test("it joins the line again if its client is back while the key is held", async () => {
+  const { client, free, waiters } = await suspendedAcquire();
+  client.socket.pong();
+  await until(async () => (await waiters()) === 1);
+  await free();
   expect(await client.answer(1)).toMatchObject({ owner: "w", fencing_token: 2 });
 });
 
