@@ -124,7 +124,8 @@ export function isPrepared(record: TxnRecord | undefined): record is PreparedRec
 }
 
 export function notLocal(txnId: string): LockdApiError {
-  return failure("txn_conflict", `transaction ${txnId} is not local, so no database can decide it`);
+  const detail = `transaction ${txnId} is not local, so no database can decide it`;
+  return failure("txn_conflict", `${detail}; pass txnLocal: true in each call that joins it`);
 }
 
 /** Tells a client that the outcome stands. `statedOutcome` in the client parses this sentence. */

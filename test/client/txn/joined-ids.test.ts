@@ -378,6 +378,25 @@ describe("a transaction that changes nothing itself", () => {
     expect([runs, await client.loadOr("k", null)]).toEqual([1, null]);
   });
 
+  test("fails if a key's disposal has rolled back its message", async () => {
+    const { client } = fixture();
+    const run = client.transaction(async ({ txnId }) => {
+      await client.enqueue("out", "x", { txnId });
+      await using lease = await client.acquire("k", { txnId });
+      lease.rollbackOnDispose = true;
+    });
+    await expect(run).rejects.toMatchObject({ code: "txn_conflict" });
+  });
+
+  test("fails if nested work has failed and so rolled back another client's message", async () => {
+    const { client, other } = fixture();
+    const run = client.transaction(async ({ txnId }) => {
+      await other.enqueue("out", "x", { txnId });
+      await failNested(client, txnId).catch(() => {});
+    });
+    await expect(run).rejects.toMatchObject({ code: "txn_conflict" });
+  });
+
   test("asks only once for an explanation that its certificate is refused", async () => {
     const { client, lockd, other, sent } = fixture();
     const refusal = apiErrorOf("namespace_forbidden", "no right", { status: 403 });

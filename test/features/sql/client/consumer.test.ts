@@ -231,6 +231,34 @@ test("that pause does not count towards the restarts of its group", async () => 
   expect(server.table("orders")).toEqual(["2:0"]);
 });
 
+test("that pause ends if the database fails in another way than by refusing", async () => {
+  let error: Error | undefined;
+  const { shop, client, clock } = await databaseFixture({
+    travel(statement) {
+      if (error !== undefined && statement === "begin") throw error;
+    },
+  });
+  await client.enqueue("orders", "1");
+  error = failure("database_unavailable", "the connection was refused");
+  let runs = 0;
+  await using _group = startConsumers(client, [
+    {
+      queue: "orders",
+      database: shop,
+      onError() {},
+      handler: async ({ tx }) => {
+        runs += 1;
+        await tx.sql((db) => db.insert("orders", "1")).catch(() => Promise.reject(new Error()));
+      },
+    },
+  ]);
+  await clock.advance(10_000);
+  expect(runs).toBe(1);
+  error = failure("database_unusable", "the password is wrong");
+  await clock.advance(10_000);
+  expect(runs).toBeGreaterThan(1);
+});
+
 test("a handler's invalid call in an outage fails its job, and not the group", async () => {
   const { shop, client, server, clock } = await databaseFixture();
   await client.enqueue("orders", "1");

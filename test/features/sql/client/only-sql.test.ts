@@ -33,6 +33,29 @@ test("fails if its own client has joined the id", async () => {
   expect(server.table("orders")).toEqual([]);
 });
 
+test("a key of the transaction itself does not count as joined", async () => {
+  const { shop, server } = await withoutLookup(away);
+  await shop.transaction(async (tx) => {
+    await tx.acquire("k");
+    await tx.sql((db) => db.insert("orders", tx.txnId));
+  });
+  expect(server.table("orders")).toHaveLength(1);
+});
+
+test("fails if its own client has taken a message under the id", async () => {
+  const { shop, client, server } = await withoutLookup(away);
+  await client.enqueue("jobs", "1");
+  const run = shop.transaction(
+    async ({ sql, txnId }) => {
+      await client.dequeue("jobs", { owner: "w", txnId });
+      await sql((db) => db.insert("orders", "1"));
+    },
+    { retries: 0 },
+  );
+  await expect(run).rejects.toBe(away);
+  expect(server.table("orders")).toEqual([]);
+});
+
 test("fails if the lookup fails for good", async () => {
   const damaged = apiErrorOf("store_corrupt", "damaged", { status: 500 });
   const { shop, server } = await withoutLookup(damaged);
