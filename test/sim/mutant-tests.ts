@@ -4,7 +4,7 @@
  * `npm run sim`, not of these tests.
  */
 import { expect, test } from "vitest";
-import { seedsFrom } from "./campaign.ts";
+import { hintedSeeds } from "./campaign.ts";
 import type { Mutant } from "./mutant.ts";
 import { withPatchedEngine } from "./patched-engine.ts";
 import type { Violation } from "./violation.ts";
@@ -18,7 +18,7 @@ export interface MutantSearch {
   /** The range of seeds searched for a mutant: smaller than that of `npm run sim`. */
   readonly first: number;
   readonly budget: number;
-  /** By mutant, a seed of the range that once found it. The search starts there and wraps. */
+  /** By mutant, a seed of the range that once found it. The search tries it first. */
   readonly hints?: Readonly<Record<string, number>>;
 }
 
@@ -28,8 +28,7 @@ export function mutantTests({ mutants, run, first, budget, hints = {} }: MutantS
     async (_name, listed) => {
       const mutant = await withPatchedEngine(listed);
       let found: number | undefined;
-      for (const step of seedsFrom((hints[mutant.name] ?? first) - first, budget)) {
-        const seed = first + (step % budget);
+      for (const seed of hintedSeeds([hints[mutant.name] ?? first], first, budget)) {
         const { violations } = await run(seed, { mutant });
         if (violations.length === 0) continue;
         found = seed;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { seedsFrom } from "../campaign.ts";
+import { hintedSeeds, seedsFrom } from "../campaign.ts";
 import { expectSameTraces } from "../same-traces.ts";
 import { codeOf, libraryMutants } from "./mutants.ts";
 import { situations } from "./oracle.ts";
@@ -19,7 +19,7 @@ test("the same seed gives the same trace, also in a copy of the source", { timeo
 
 test("each situation really happens", { timeout }, async () => {
   const missing = new Set<string>(situations);
-  for (const seed of seedsFrom(1, 400)) {
+  for (const seed of hintedSeeds([379, 76, 67], 1, 400)) {
     const { counts, violations } = await runLibrarySeed(seed);
     expect(violations, `seed ${seed}`).toEqual([]);
     for (const seen of Object.keys(counts)) missing.delete(seen);

@@ -52,6 +52,8 @@ export interface LibraryMutant {
   readonly scenario?: Exclude<StageOptions["scenario"], "outage">;
   /** Chooses the seeds that are searched. Default: all. */
   readonly needs?: (plan: Plan) => boolean;
+  /** A seed that once found it, and is tried first. */
+  readonly hint?: number;
   readonly patches: readonly Patch[];
 }
 
@@ -108,6 +110,7 @@ const holderMutants: readonly LibraryMutant[] = [
   },
   {
     name: "a drain hides the loss of a holder's lease",
+    hint: 485,
     property: "known loss",
     needs: (plan) => holdsKeys(plan) && plan.troubles.includes("evicted"),
     patches: [[heldLease, "this.abort.signal.reason instanceof ServerDrainingError", "false"]],
@@ -156,6 +159,7 @@ const holderMutants: readonly LibraryMutant[] = [
   },
   {
     name: "a holder's reads do not wait for a restart",
+    hint: 230,
     property: "patience",
     needs: restarts,
     patches: [[restartWait, "command !== undefined", "!call.changes"]],
@@ -224,6 +228,7 @@ export const libraryMutants: readonly LibraryMutant[] = [
   },
   {
     name: "an abort cuts the commit of withLease short",
+    hint: 606,
     property: "failure",
     needs: callsKeys,
     patches: [
@@ -326,6 +331,7 @@ export const libraryMutants: readonly LibraryMutant[] = [
   },
   {
     name: "after timeouts, calls are sent just before their own",
+    hint: 14,
     property: "progress",
     scenario: "stall",
     patches: [[remoteCall, "isAborted || this.#hasTimedOut", "isAborted"]],
@@ -356,6 +362,7 @@ export const libraryMutants: readonly LibraryMutant[] = [
   },
   {
     name: "a server does not ping a client that only waits",
+    hint: 32,
     property: "order",
     scenario: "vanish",
     patches: [[clientSilence, "> 0) client.ping();", "> 0) void client;"]],
@@ -368,6 +375,7 @@ export const libraryMutants: readonly LibraryMutant[] = [
   },
   {
     name: "a retried enqueue is its own duplicate",
+    hint: 117,
     property: "duplicate",
     needs: enqueues,
     patches: [

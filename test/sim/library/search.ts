@@ -1,5 +1,5 @@
 /** Looks for the seeds that show a mutant. As a program: for all mutants, or those named. */
-import { seedsFrom } from "../campaign.ts";
+import { hintedSeeds } from "../campaign.ts";
 import { codeOf, type LibraryMutant, libraryMutants } from "./mutants.ts";
 import { planOf, runLibrarySeed } from "./simulation.ts";
 
@@ -10,9 +10,10 @@ export async function* seedsShowing({
   property,
   scenario = "faults",
   needs = () => true,
+  hint = 1,
 }: LibraryMutant): AsyncGenerator<number> {
   const code = await codeOf(patches);
-  for (const seed of seedsFrom(1, budget)) {
+  for (const seed of hintedSeeds([hint], 1, budget)) {
     if (!needs(planOf(seed))) continue;
     const { violations } = await runLibrarySeed(seed, { code, scenario });
     if (violations.some((violation) => violation.property === property)) yield seed;

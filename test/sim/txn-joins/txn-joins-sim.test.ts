@@ -28,6 +28,12 @@ mutantTests({
   mutants: joinsMutants,
   first,
   budget,
+  hints: {
+    "a release trusts its memory": 60_014,
+    "a batch ack commits alone": 60_018,
+    "a renewal leaves the deadline": 60_043,
+    "a restart forgets the first lease": 60_061,
+  },
   run: async (seed, options) => {
     const { violations } = await runJoinsSeed(seed, options);
     const shows = joinsMutants.find((mutant) => mutant === options.mutant)?.shows ?? /./;

@@ -9,4 +9,5 @@ workloadTests({
   first: 50_000,
   budget: 300,
   mutants: txnMutants,
+  hints: { "marker dropped early": 50_105, "staging discarded without asking": 50_170 },
 });

@@ -16,7 +16,8 @@ test.for(Object.entries(programs))("an outage decides nothing: %s", { timeout },
 async function isFound(code: LibraryCode, name: string, law: Law): Promise<boolean> {
   const program = programs[name];
   if (program === undefined) throw new Error(`no program is named "${name}"`);
-  for await (const finding of sweep(program, { code, before: await codeOfRelease(lastRelease) })) {
+  const before = law === "as before" ? await codeOfRelease(lastRelease) : undefined;
+  for await (const finding of sweep(program, { code, before })) {
     if (finding.law === law) return true;
   }
   return false;

@@ -179,7 +179,7 @@ function described({ error, parts, deadLetters, heldKeys, endedMs }: Run): strin
 interface SweepOptions {
   readonly code: LibraryCode;
   /** What this library has brought through an outage must still come through. */
-  readonly before?: LibraryCode;
+  readonly before?: LibraryCode | undefined;
   readonly log?: (line: string) => void;
 }
 
