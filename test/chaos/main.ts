@@ -2,6 +2,7 @@
 import { parseArgs } from "node:util";
 import type { ChaosTest } from "../rotation/steps.ts";
 import { setup as useOwnCaches } from "../support/caches.ts";
+import { compileLongRunningCommands } from "../support/compiled-code.ts";
 import { repeatAfterTimeout } from "../support/flaky.ts";
 import { runCounterChaos } from "./counter-chaos.ts";
 import { runDeploymentChaos } from "./deployment-chaos.ts";
@@ -24,6 +25,7 @@ const { values } = parseArgs({
   },
 });
 useOwnCaches();
+await compileLongRunningCommands();
 const log = (text: string): void => console.log(`chaos: ${text}`);
 const cycles = Number(values.cycles);
 const disk = { store: "disk", servers: 1 } as const;

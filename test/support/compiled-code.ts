@@ -20,7 +20,7 @@ export async function setup(): Promise<() => void> {
 }
 
 /** A command saves its code when it ends by itself, but most tests kill these. */
-async function compileLongRunningCommands(): Promise<void> {
+export async function compileLongRunningCommands(): Promise<void> {
   const sandbox = new Sandbox();
   const server = await sandbox.serve(["--drain-grace=0s"]);
   await sandbox.run(["run", "key", "--server", server.url, "--", "true"]);

@@ -98,7 +98,14 @@ export class Server {
     const words = [...nodeOptions, this.program, "serve", ...flags, ...moreFlags];
     const [command = "", ...before] = [...launcher, process.execPath];
     const child = spawn(command, [...before, ...words], {
-      env: { HOME: directory, LOCKD_CONFIG_DIR: directory, ...env },
+      env: {
+        HOME: directory,
+        LOCKD_CONFIG_DIR: directory,
+        LOCKD_CACHE_DIR: path.join(directory, "cache"),
+        // Only the compiled code is shared, which halves the CPU time of a start.
+        XDG_CACHE_HOME: process.env.XDG_CACHE_HOME,
+        ...env,
+      },
       stdio: ["ignore", log, log],
     });
     closeSync(log);
