@@ -62,6 +62,7 @@ export function copyOfJson<Value>(value: Value): Value {
 
 /** A dedupe key as a server receives it: an object, such as a Date, becomes its JSON string. */
 export function copyOfDedupeKey(key: string | false | undefined): string | undefined {
+  if (typeof key === "string" || key === undefined) return key;
   if (key === false || isDroppedByJson(key)) return undefined;
   return isObject(key) ? JSON.parse(JSON.stringify(key)) : key;
 }
