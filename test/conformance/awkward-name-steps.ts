@@ -348,6 +348,30 @@ const queueSteps: readonly Step[] = [
       expect(messages).toMatchObject([{ group, unique: group }, { group }]);
     },
   ],
+  [
+    queueCalls.deadLetters,
+    async ({ lockd, namespace, owner, group, expect }) => {
+      const failing = { namespace, queue: "failing" };
+      await lockd.queues.enqueue({ ...failing, group, maxAttempts: 1 }, json(1));
+      const request = { ...failing, owner, visibilityTimeoutSeconds: 600 };
+      for (const { payload, ...delivery } of await lockd.queues.dequeue(request)) {
+        await bytesOf(payload);
+        await lockd.queues.nack(delivery);
+      }
+      expect((await lockd.queues.deadLetters(failing)).letters).toMatchObject([{ group }]);
+    },
+  ],
+  [
+    queueCalls.deadLetter,
+    async ({ lockd, namespace, group, expect }) => {
+      const failing = { namespace, queue: "failing" };
+      const [{ messageId } = expect.fail("none")] = (await lockd.queues.deadLetters(failing))
+        .letters;
+      const { letter, payload } = await lockd.queues.deadLetter({ ...failing, messageId });
+      await bytesOf(payload);
+      expect(letter.group).toBe(group);
+    },
+  ],
 ];
 
 /** The slot is a further key, so this comes after the steps that list keys. */
