@@ -50,8 +50,10 @@ test.each(currentAndReleases)("the waiters and workers of %s are served", async 
   ]);
   await until(allWait);
 
+  const acquire = vi.spyOn(lockd, "acquire");
   vi.advanceTimersByTime(35_000);
-  await until(() => abandoned === 3);
+  // The client repeats the unlimited acquire and the dequeue, and the server the limited acquire.
+  await until(() => abandoned === 2 && acquire.mock.calls.length === 2);
   await until(allWait);
   await Promise.all([lockd.release(lease), send("jobs"), send("single")]);
   expect(await waits).toEqual(["unlimited", "limited", 1]);
