@@ -19,6 +19,8 @@ export class RecentWorkers {
   /** By owner name, on the monotonic clock. */
   readonly #seenMs = new Map<string, number>();
   #lastMs = Number.NEGATIVE_INFINITY;
+  /** No name can be forgotten before this time, so a full list is not searched for every job. */
+  #roomAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -38,8 +40,8 @@ export class RecentWorkers {
   saw(owner?: string): void {
     this.#lastMs = this.#clock.monotonicMs();
     if (owner === undefined) return;
-    if (!this.#seenMs.has(owner)) {
-      this.#forgetAbsent();
+    if (this.isFull && !this.#seenMs.has(owner)) {
+      if (this.#lastMs >= this.#roomAtMs) this.#forgetAbsent();
       if (this.isFull) return;
     }
     this.#seenMs.set(owner, this.#lastMs);
@@ -53,5 +55,6 @@ export class RecentWorkers {
   #forgetAbsent(): void {
     const oldestMs = this.#clock.monotonicMs() - workerAbsenceMsMax;
     for (const [owner, seenMs] of this.#seenMs) if (seenMs <= oldestMs) this.#seenMs.delete(owner);
+    this.#roomAtMs = Math.min(this.#lastMs, ...this.#seenMs.values()) + workerAbsenceMsMax;
   }
 }
