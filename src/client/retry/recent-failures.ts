@@ -94,6 +94,7 @@ export class RecentFailures {
 
   /** For a call that begins now. `usedAtMs`: when its holder last had a call that succeeded. */
   preceding(usedAtMs: number): PrecedingFailure | undefined {
+    if (this.#failedAtMs === -Infinity) return undefined;
     const clock = this.#clock;
     const unwoundMs = clock.monotonicMs() - this.#outlastedAtMs;
     const isUnwinding = usedAtMs <= this.#failedAtMs && unwoundMs < unwindingMsMax;

@@ -7,10 +7,8 @@ const firstCapacity = 64;
 const empty = -1;
 const highestId = new Uint32Array(wordsPerId).fill(0xffff_ffff);
 
-/** Character codes in ids. */
-const dash = 0x2d;
-const zero = 0x30;
-const letterA = 0x61;
+const dash = "-".charCodeAt(0);
+const hexDigits = "0123456789abcdef";
 
 /** The states of a row, which `MessageTable` describes. */
 export const rowState = { free: 0, ready: 1, timed: 2, taken: 3, parked: 4 } as const;
@@ -119,7 +117,7 @@ export class MessageTable {
       for (let shift = 28; shift >= 0; shift -= 4) {
         if (this.#text[at] === dash) at += 1;
         const digit = (word >>> shift) & 0xf;
-        this.#text[at] = digit + (digit < 10 ? zero : letterA - 10);
+        this.#text[at] = hexDigits.charCodeAt(digit);
         at += 1;
       }
     }
@@ -290,7 +288,8 @@ function wordsOf(id: string, words: Uint32Array): Uint32Array {
   for (let at = 0; at < id.length; at += 1) {
     const code = id.charCodeAt(at);
     if (code === dash) continue;
-    word = (word << 4) | (code < letterA ? code - zero : code - letterA + 10);
+    // Only letters have bit 6. The CPU could not predict a choice between digit and letter.
+    word = (word << 4) | ((code & 0xf) + 9 * (code >> 6));
     digits += 1;
     if (digits % 8 === 0) words[digits / 8 - 1] = word;
   }

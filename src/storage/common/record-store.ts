@@ -1,6 +1,7 @@
 /** What all stores share: a base class for reads, pages and their cursors, and preconditions. */
 import {
   type ChangePage,
+  isCondition,
   type NamedObject,
   type NamedPrecondition,
   type NamePage,
@@ -135,7 +136,7 @@ export function firstFailingStep(
   const tagNow = (name: string) => (changed.has(name) ? changed.get(name) : stored(name));
   return batch.findIndex((step) => {
     const held = holds(step, tagNow) && holds(step.dependsOn, stored);
-    changed.set(step.name, step.kind === "put" ? pendingTag : undefined);
+    if (!isCondition(step)) changed.set(step.name, step.kind === "put" ? pendingTag : undefined);
     return !held;
   });
 }
