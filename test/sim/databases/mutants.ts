@@ -21,6 +21,8 @@ export interface DatabaseMutant {
   readonly neglect?: Neglect;
   /** The faults and programs under which it shows soonest. */
   readonly plan: Plan;
+  /** Seeds that have shown it, and are tried first. */
+  readonly hints?: readonly number[];
 }
 
 const sql = "features/sql/client/sql-transaction";
@@ -171,6 +173,7 @@ export const databaseMutants: Readonly<Record<Rule | BeyondModel, DatabaseMutant
   sameDecider: { neglect: { decider: "sameDatabase" }, plan: misled },
   ownRow: { patches: followsFirstRow(ofStore), plan: overtaken(twoStores, oneStore) },
   storeConfirmsRollback: {
+    hints: [35],
     patches: [
       [
         sql,

@@ -1,5 +1,5 @@
 /** Looks for a seed that shows a mutant. As a program: for all mutants, or those named. */
-import { seedsFrom } from "../campaign.ts";
+import { hintedSeeds } from "../campaign.ts";
 import { patchedCopy } from "../patched-source.ts";
 import { type DatabaseMutant, databaseMutants, databaseSources } from "./mutants.ts";
 import { type DatabasesReport, product, runDatabasesSeed } from "./simulation.ts";
@@ -13,7 +13,7 @@ export async function codeOf({ patches, neglect }: Partial<DatabaseMutant>): Pro
 
 export async function search(mutant: DatabaseMutant): Promise<DatabasesReport | undefined> {
   const code = await codeOf(mutant);
-  for (const seed of seedsFrom(1, budget)) {
+  for (const seed of hintedSeeds(mutant.hints ?? [], 1, budget)) {
     const report = await runDatabasesSeed(seed, { code, plan: mutant.plan });
     if (report.violations.length > 0) return report;
   }

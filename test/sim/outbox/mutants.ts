@@ -13,6 +13,8 @@ export interface OutboxMutant {
   /** The check that must notice it. */
   readonly property: string;
   readonly patches: readonly Patch[];
+  /** Seeds that have shown it, and are tried first. */
+  readonly hints?: readonly number[];
 }
 
 const [forwarder, rows, sending] = ["forwarder", "outbox-rows", "send-rows"].map(
@@ -34,6 +36,7 @@ export const outboxMutants: readonly OutboxMutant[] = [
     name: "a queue goes on after a failed batch",
     property: "order",
     patches: [[sending, "throw refusal;", "continue;"]],
+    hints: [26],
   },
   {
     name: "any failure sets a row aside",

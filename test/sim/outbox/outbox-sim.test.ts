@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { seedsFrom } from "../campaign.ts";
+import { hintedSeeds } from "../campaign.ts";
 import { type Patch, patchedCopy } from "../patched-source.ts";
 import { expectSameTraces } from "../same-traces.ts";
 import { outboxMutants, outboxSources } from "./mutants.ts";
@@ -24,9 +24,9 @@ test("the same seed gives the same trace, also in a copy of the source", async (
 test.each(outboxMutants)(
   "found within the budget: $name",
   { timeout: 600_000 },
-  async ({ patches, property }) => {
+  async ({ patches, property, hints = [] }) => {
     const code = await codeOf(patches);
-    for (const seed of seedsFrom(1, budget)) {
+    for (const seed of hintedSeeds(hints, 1, budget)) {
       const { violations } = await runOutboxSeed(seed, { code });
       if (!violations.some((violation) => violation.property === property)) continue;
       expect((await runOutboxSeed(seed)).violations).toEqual([]);
