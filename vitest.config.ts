@@ -11,14 +11,21 @@ const hangsMs = 600_000;
 /** For tests of real processes; see test/support/flaky.ts. */
 const retry = { count: 1, condition: timeoutMessage };
 
+/** Node.js loads the files itself. That starts more slowly than Vite's runner, but runs faster. */
+const native = { experimental: { viteModuleRunner: false, nodeLoader: false } };
+
+const shared = { isolate: false, setupFiles: "test/support/shared-process.ts" };
+
 /** Projects are named after their tier, so that `--project 'fast*'` selects a tier. */
 const projects = [
   // Most of these cases wait for a lease or a delay, all in one process, so many can run at once.
   { name: "fast-conformance", maxConcurrency: 16 },
-  { name: "full-conformance", maxConcurrency: 16 },
-  { name: "full-conformance-processes", maxConcurrency: 16, retry },
-  { name: "fast-shared", isolate: false, setupFiles: "test/support/shared-process.ts" },
+  { name: "full-conformance", maxConcurrency: 16, ...native },
+  { name: "full-conformance-processes", maxConcurrency: 16, ...native, retry },
+  { name: "fast-shared", ...shared },
   { name: "fast" },
+  { name: "full-shared", ...shared, ...native },
+  { name: "full-processes-shared", ...shared, ...native, retry },
   { name: "full" },
   { name: "full-processes", retry },
   { name: "rotation-conformance", maxConcurrency: 16, retry },
@@ -29,7 +36,7 @@ function projectOf(file: string): string {
   const tier = tierOf(file);
   const suffix = tier === "full" && startsProcesses(file) ? "-processes" : "";
   if (file.startsWith("test/conformance/")) return `${tier}-conformance${suffix}`;
-  return canShareProcess(file) ? "fast-shared" : `${tier}${suffix}`;
+  return `${tier}${suffix}${canShareProcess(file) ? "-shared" : ""}`;
 }
 
 /** Files that mostly wait, or take minutes, come early and the shortest last: no core idles. */

@@ -168,7 +168,8 @@ const startsPrograms = /(from |import\()"node:child_process"/;
 /** What changes or measures the whole process, or needs modules that are loaded anew. */
 const usesWholeProcess = [
   /\bvi\.(mock|doMock|resetModules)\(/,
-  /\bprocess\.(chdir|emit|kill|memoryUsage|on|once|umask)\(/,
+  /\bprocess\.(chdir|emit|memoryUsage|on|once|umask)\(/,
+  /\bprocess\.kill\(process\.pid/,
   /\bprocess\.env\S* = |emitWarning/,
   /\bpromiseHooks\b/,
   /\bsetGlobalPropagator\(/,
@@ -219,7 +220,10 @@ export function tierOf(file: string): Tier | "rotation" {
 
 /** A shared process imports the sources once, which costs more than most files' tests do. */
 export function canShareProcess(file: string): boolean {
-  if (tierOf(file) !== "fast" || endToEndCore.includes(file)) return false;
+  const tier = tierOf(file);
+  if (tier === "rotation" || endToEndCore.includes(file)) return false;
+  // In the full tier, such a process loads the files without Vite, and Node.js knows no JSX.
+  if (tier === "full" && file.endsWith(".tsx")) return false;
   const helpers = helpersOf(file).map(source);
   if (helpers.some((text) => hookOnImport.test(text))) return false;
   const text = [source(file), ...helpers].join("\n");
