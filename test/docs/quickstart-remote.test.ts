@@ -14,6 +14,11 @@ function withoutServer(text: string): string {
     .replace(/ +/g, " ");
 }
 
+/** A server that has run for a minute knows that the queue has no workers. A new one does not. */
+function withUnknownWorkers(text: string): string {
+  return text.replace(/^(default mail .*s) 0 - 0$/m, "$1 ? - 0");
+}
+
 test("a connected machine prints what the page shows", async (context) => {
   const { locks, client } = await hostsOf(context, ["locks", "client"]);
   await serveAndConnect({ locks, client });
@@ -22,5 +27,6 @@ test("a connected machine prints what the page shows", async (context) => {
     .map(({ block }) => block.replaceAll("lockd query", "$& --refresh wait_for"))
     .join("");
   const printed = normalised(await client.output(`set +e; exec 2>&1\n${script}`), "/root");
-  expect(withoutServer(printed)).toBe(withoutServer(blocks.map(({ output }) => output).join("")));
+  const shown = blocks.map(({ output }) => output).join("");
+  expect(withUnknownWorkers(withoutServer(printed))).toBe(withoutServer(shown));
 });
