@@ -2,7 +2,7 @@ import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { timeoutMessage } from "./test/support/flaky.ts";
 import { SummaryReporter } from "./test/support/summary-reporter.ts";
-import { canShareProcess, startsProcesses, testFiles, tierOf } from "./test/tiers.ts";
+import { canShareProcess, needsVite, startsProcesses, testFiles, tierOf } from "./test/tiers.ts";
 
 // A case fails by what it sees, or when nothing moves any more (test/support/until.ts). These only
 // end what hangs, on a machine with any load.
@@ -11,21 +11,27 @@ const hangsMs = 600_000;
 /** For tests of real processes; see test/support/flaky.ts. */
 const retry = { count: 1, condition: timeoutMessage };
 
-/** Node.js loads the files itself. That starts more slowly than Vite's runner, but runs faster. */
-const native = { experimental: { viteModuleRunner: false, nodeLoader: false } };
+/**
+ * Node.js loads the files itself. That starts more slowly than Vite's runner, but runs faster, so
+ * it pays in a shared process and for files that compute for long. Node.js 22 cannot parse `using`.
+ */
+const native = {
+  experimental: { viteModuleRunner: process.version.startsWith("v22."), nodeLoader: false },
+};
 
-const shared = { isolate: false, setupFiles: "test/support/shared-process.ts" };
+const shared = { isolate: false, setupFiles: "test/support/shared-process.ts", ...native };
 
 /** Projects are named after their tier, so that `--project 'fast*'` selects a tier. */
 const projects = [
   // Most of these cases wait for a lease or a delay, all in one process, so many can run at once.
-  { name: "fast-conformance", maxConcurrency: 16 },
+  { name: "fast-conformance", maxConcurrency: 16, ...native },
   { name: "full-conformance", maxConcurrency: 16, ...native },
   { name: "full-conformance-processes", maxConcurrency: 16, ...native, retry },
   { name: "fast-shared", ...shared },
   { name: "fast" },
-  { name: "full-shared", ...shared, ...native },
-  { name: "full-processes-shared", ...shared, ...native, retry },
+  { name: "full-shared", ...shared },
+  { name: "full-sim", ...native },
+  { name: "full-sim-processes", ...native, retry },
   { name: "full" },
   { name: "full-processes", retry },
   { name: "rotation-conformance", maxConcurrency: 16, retry },
@@ -36,7 +42,9 @@ function projectOf(file: string): string {
   const tier = tierOf(file);
   const suffix = tier === "full" && startsProcesses(file) ? "-processes" : "";
   if (file.startsWith("test/conformance/")) return `${tier}-conformance${suffix}`;
-  return `${tier}${suffix}${canShareProcess(file) ? "-shared" : ""}`;
+  if (canShareProcess(file)) return `${tier}-shared`;
+  const isSimulation = file.startsWith("test/sim/") && !needsVite(file);
+  return `${tier}${isSimulation ? "-sim" : ""}${suffix}`;
 }
 
 /** Files that mostly wait, or take minutes, come early and the shortest last: no core idles. */

@@ -165,9 +165,13 @@ export const onEveryNode = [
 
 const startsPrograms = /(from |import\()"node:child_process"/;
 
-/** What changes or measures the whole process, or needs modules that are loaded anew. */
-const usesWholeProcess = [
+const replacesModules = [
   /\bvi\.(mock|doMock|resetModules)\(/,
+  /^import \* as (\w+) .*\bvi\.spyOn\(\1,/ms,
+];
+
+/** What changes or measures the whole process. */
+const usesWholeProcess = [
   /\bprocess\.(chdir|emit|memoryUsage|on|once|umask)\(/,
   /\bprocess\.kill\(process\.pid/,
   /\bprocess\.env\S* = |emitWarning/,
@@ -218,12 +222,16 @@ export function tierOf(file: string): Tier | "rotation" {
   return startsProcesses(file) ? "full" : "fast";
 }
 
+/** Node.js by itself cannot load JSX, mock a module, or spy on the exports of one. */
+export function needsVite(file: string): boolean {
+  const text = [file, ...helpersOf(file)].map(source).join("\n");
+  return file.endsWith(".tsx") || replacesModules.some((pattern) => pattern.test(text));
+}
+
 /** A shared process imports the sources once, which costs more than most files' tests do. */
 export function canShareProcess(file: string): boolean {
-  const tier = tierOf(file);
-  if (tier === "rotation" || endToEndCore.includes(file)) return false;
-  // In the full tier, such a process loads the files without Vite, and Node.js knows no JSX.
-  if (tier === "full" && file.endsWith(".tsx")) return false;
+  // A service, such as PostgreSQL, belongs to the process of one file.
+  if (tierOf(file) === "rotation" || startsProcesses(file) || needsVite(file)) return false;
   const helpers = helpersOf(file).map(source);
   if (helpers.some((text) => hookOnImport.test(text))) return false;
   const text = [source(file), ...helpers].join("\n");
