@@ -19,7 +19,8 @@ function stored(...given: Parameters<typeof failureSender>): Promise<Stored> {
 
 const thrown = (error: unknown) => stored({ error, isThrown: true });
 const withStack = (error: Error, stack: string) => Object.assign(error, { stack });
-const here = /failure-sender\.test\.ts:\d+$/;
+/** Vitest may load this file with a query. */
+const here = /failure-sender\.test\.ts(\?vitest=\d+)?:\d+$/;
 
 test("an error keeps its stack and the messages below it, and no other field", async () => {
   const attempts = [new Error("refused ::1"), new Error("refused ::2"), new Error("refused ::2")];

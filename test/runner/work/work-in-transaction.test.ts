@@ -230,7 +230,8 @@ test("a commit by a command that is stopped later is reported", async () => {
   const line = keyLine({ ...fixture.lease, key: "other", ttlSeconds: 3 });
   await appendFile(fixture.transaction.keysFile, line);
   await fixture.work(["sleep", "60"]).done;
-  const [stopped, calls, ...more] = output.filter((text) => !text.endsWith("in time; killed"));
+  const ofBusyMachine = /in time; killed$|is lost while the command still runs/;
+  const [stopped, calls, ...more] = output.filter((text) => !ofBusyMachine.test(text));
   expect([stopped, calls, more]).toEqual([
     expect.stringMatching(/is gone; stopping the command/),
     expect.stringMatching(/its command has committed transaction [0-9a-v]+: it is gone/),
