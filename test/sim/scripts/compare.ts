@@ -5,8 +5,11 @@ import type { Run } from "./run.ts";
 
 /** The commands before the first wrong one are a right script too. */
 export function rightEvents({ events, verdict }: Run): readonly Event[] {
-  const refused = events.findIndex((event, at) => missesOwnLease(event, events.slice(0, at)));
-  if (refused !== -1) return events.slice(0, refused);
+  const wrong = events.findIndex((event, at) => {
+    const before = events.slice(0, at);
+    return missesOwnLease(event, before) || leavesKeysOfRun(event, before);
+  });
+  if (wrong !== -1) return events.slice(0, wrong);
   return verdict.hasWrongEffect ? events.slice(0, -1) : events;
 }
 
@@ -22,6 +25,13 @@ function missesOwnLease({ step, stderr }: Event, before: readonly Event[]): bool
       event.step.key === step.key,
   );
   return last?.step.kind === "acquire" || stderr.includes("another island");
+}
+
+/** True if keys of a run's transaction outlast it, as they could up to 0.6.0 after a rollback. */
+function leavesKeysOfRun({ env, after }: Event, before: readonly Event[]): boolean {
+  const isEnd = !env.LOCKD_KEY && Boolean(before.at(-1)?.env.LOCKD_KEY);
+  const txnId = before.find((event) => event.env.LOCKD_KEY)?.env.LOCKD_CLIENT_TXN_ID;
+  return isEnd && after.values().some(({ lease }) => lease !== undefined && lease.txnId === txnId);
 }
 
 /** The notes that a script may get although a release printed none. The model checks when. */
