@@ -1,6 +1,6 @@
 /** A script that was right on a release keeps its exit codes and effects, and is as quiet. */
 import type { Event } from "./model.ts";
-import { effectsText } from "./observe.ts";
+import { effectsText, type View } from "./observe.ts";
 import type { Run } from "./run.ts";
 
 /** The commands before the first wrong one are a right script too. */
@@ -31,7 +31,8 @@ function missesOwnLease({ step, stderr }: Event, before: readonly Event[]): bool
 function leavesKeysOfRun({ env, after }: Event, before: readonly Event[]): boolean {
   const isEnd = !env.LOCKD_KEY && Boolean(before.at(-1)?.env.LOCKD_KEY);
   const txnId = before.find((event) => event.env.LOCKD_KEY)?.env.LOCKD_CLIENT_TXN_ID;
-  return isEnd && after.values().some(({ lease }) => lease !== undefined && lease.txnId === txnId);
+  const isOfRun = ({ lease }: View): boolean => lease !== undefined && lease.txnId === txnId;
+  return isEnd && [...after.values()].some(isOfRun);
 }
 
 /** The notes that a script may get although a release printed none. The model checks when. */
