@@ -230,8 +230,10 @@ test("a commit by a command that is stopped later is reported", async () => {
   const line = keyLine({ ...fixture.lease, key: "other", ttlSeconds: 3 });
   await appendFile(fixture.transaction.keysFile, line);
   await fixture.work(["sleep", "60"]).done;
-  const ofBusyMachine = /in time; killed$|is lost while the command still runs/;
-  const [stopped, calls, ...more] = output.filter((text) => !ofBusyMachine.test(text));
+  // On a busy machine the command has to be killed. Only then may it also outlast the lease.
+  const isKilled = output.some((text) => text.endsWith("in time; killed"));
+  const ofKill = /in time; killed$|is lost while the command still runs/;
+  const [stopped, calls, ...more] = output.filter((text) => !(isKilled && ofKill.test(text)));
   expect([stopped, calls, more]).toEqual([
     expect.stringMatching(/is gone; stopping the command/),
     expect.stringMatching(/its command has committed transaction [0-9a-v]+: it is gone/),

@@ -32,7 +32,10 @@ function leavesKeysOfRun({ env, after }: Event, before: readonly Event[]): boole
   const isEnd = !env.LOCKD_KEY && Boolean(before.at(-1)?.env.LOCKD_KEY);
   const txnId = before.find((event) => event.env.LOCKD_KEY)?.env.LOCKD_CLIENT_TXN_ID;
   const isOfRun = ({ lease }: View): boolean => lease !== undefined && lease.txnId === txnId;
-  return isEnd && [...after.values()].some(isOfRun);
+  const isRolledBack = before.some(
+    ({ step }) => step.kind === "rollback" || (step.kind === "release" && step.rollback),
+  );
+  return isEnd && isRolledBack && [...after.values()].some(isOfRun);
 }
 
 /** The notes that a script may get although a release printed none. The model checks when. */
