@@ -106,6 +106,26 @@ test("it joins the line again if its client is back while the key is held", asyn
   expect(await client.answer(1)).toMatchObject({ owner: "w", fencing_token: 2 });
 });
 
+test.each([
+  { backAtMs: 590_000, blockSeconds: 10 },
+  // In the protocol, 0 would mean a wait without a limit.
+  { backAtMs: 600_000, blockSeconds: -1 },
+])("it waits only for the rest of its limit: %j", async ({ backAtMs, blockSeconds }) => {
+  const { client, clock, lockd, waiters } = await served();
+  const startMs = Math.ceil(clock.monotonicMs());
+  const monotonicMs = vi.spyOn(clock, "monotonicMs").mockReturnValue(startMs as never);
+  client.send([1, "acquire", { ...held, block_seconds: 600 }]);
+  await until(async () => (await waiters()) === 1);
+  staySilent(30);
+  await until(async () => (await waiters()) === 0);
+  const acquire = vi.spyOn(lockd, "acquire");
+  monotonicMs.mockReturnValue((startMs + backAtMs) as never);
+  client.socket.pong();
+  const [request] = await until(() => acquire.mock.lastCall ?? false);
+  monotonicMs.mockRestore();
+  expect(request).toMatchObject({ blockSeconds });
+});
+
 test("it does not hold up a server that stops", async () => {
   const { client, server } = await suspendedAcquire();
   await server.stop();
