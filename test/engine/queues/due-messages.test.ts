@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { Instant } from "../../../src/ports/clock.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -30,3 +30,21 @@ test.each([1, 2, 3])(
     expect(delivered).toBe(1);
   },
 );
+
+test("a nack during the first scan of a restarted server makes its message due", async () => {
+  const { engine, store, clock } = testEngine();
+  const ask = { queue: "q", owner: "w", waitSeconds: -1 };
+  const { messageId } = await engine.queues.enqueue({ queue: "q" }, Buffer.from("x"));
+  const [held] = await engine.queues.dequeue(ask);
+  const { queues } = testEngine({ store, clock }).engine;
+  const scan = store.scan.bind(store);
+  vi.spyOn(store, "scan").mockImplementation(async (prefix, options) => {
+    const page = await scan(prefix, options);
+    // The page still shows the message as leased.
+    if (page.objects.some(({ name }) => name.endsWith(messageId))) {
+      await queues.nack({ ...held, delaySeconds: 0, intent: "defer" });
+    }
+    return page;
+  });
+  expect(await queues.dequeue(ask)).toMatchObject([{ messageId }]);
+});

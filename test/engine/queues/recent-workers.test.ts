@@ -17,3 +17,15 @@ test("a full list takes a new name as soon as its oldest worker is absent", asyn
   const others = [...workers.names()].filter((name) => !name.startsWith("worker"));
   expect(others).toEqual(["in time"]);
 });
+
+test("a full list keeps a worker that it sees again", async () => {
+  const clock = new ManualClock();
+  const workers = new RecentWorkers(clock);
+  for (let number = 0; !workers.isFull; number += 1) workers.saw(`worker ${number}`);
+
+  await clock.advance(workerAbsenceMsMax - 1);
+  workers.saw("worker 7");
+  await clock.advance(1);
+
+  expect([...workers.names()]).toEqual(["worker 7"]);
+});
