@@ -74,8 +74,12 @@ export class RunningDatabaseTransaction<Handle>
   async #checkAndWriteRows(): Promise<void> {
     await this.sqlTransaction.finishStatements();
     const others = [...this.#others.values()];
-    await Promise.all([super.checkCommit(), ...others.map((other) => other.checkCommit())]);
-    if (!this.sqlTransaction.isBegun && others.length === 0) return;
+    const isHandedOver = this.sqlTransaction.isBegun || others.length > 0;
+    await Promise.all([
+      super.checkCommit(isHandedOver),
+      ...others.map((other) => other.checkCommit(isHandedOver)),
+    ]);
+    if (!isHandedOver) return;
     const following = [this, ...others].filter(({ holdsAnything }) => holdsAnything);
     await this.sqlTransaction.writeRows(await Promise.all(following.map((one) => one.handOver())));
     this.#following = following;

@@ -1,6 +1,7 @@
 /** A transaction that reads its id and changes only rows, while lockd is away. */
 import { expect, test, vi } from "vitest";
 import { apiErrorOf } from "../../../../src/api/errors.ts";
+import { sessionFixture } from "../../../client/leases/session-fixture.ts";
 import { databaseFixture } from "./fixture.ts";
 
 const away = apiErrorOf("store_unavailable", "away", { status: 503 });
@@ -33,12 +34,48 @@ test("fails if its own client has joined the id", async () => {
   expect(server.table("orders")).toEqual([]);
 });
 
-test("a key of the transaction itself does not count as joined", async () => {
-  const { shop, server } = await withoutLookup(away);
-  await shop.transaction(async (tx) => {
-    await tx.acquire("k");
-    await tx.sql((db) => db.insert("orders", tx.txnId));
+test("needs no lookup if it holds a key, even after it has given another back", async () => {
+  const { shop, client, server, warnings } = await withoutLookup(away);
+  await client.acquire("taken");
+  await shop.transaction(
+    async (tx) => {
+      await tx.acquire("own");
+      await expect(tx.acquireAll(["free", "taken"])).rejects.toMatchObject({ code: "waiting" });
+      await tx.sql((db) => db.insert("orders", tx.txnId));
+    },
+    { waitMs: 0, retries: 0 },
+  );
+  expect(server.table("orders")).toHaveLength(1);
+  expect(warnings).toEqual([]);
+});
+
+test.each(["commit", "rollback"])("a key that joins its own key follows the %s", async (end) => {
+  const { shop, client, server, warnings } = await withoutLookup(away);
+  const failed = new Error("the body has failed");
+  const run = shop.transaction(async (tx) => {
+    await tx.acquire("own");
+    await (await client.acquire("joined", { txnId: tx.txnId })).save(1);
+    await tx.sql((db) => db.insert("orders", "1"));
+    if (end === "rollback") throw failed;
   });
+  const error = await run.catch((thrown: unknown) => thrown);
+  const outcome = [error, server.table("orders").length, await client.loadOr("joined", 0)];
+  expect(outcome).toEqual(end === "commit" ? [undefined, 1, 1] : [failed, 0, 0]);
+  expect(warnings).toEqual([]);
+});
+
+test("needs no lookup on another store where it holds a key", async () => {
+  const { shop, server, pool } = await databaseFixture();
+  const other = sessionFixture();
+  vi.spyOn(other.lockd.transactions, "explain").mockRejectedValue(away);
+  const west = await other.client.database(pool.adapter);
+  await shop.transaction(
+    async (tx) => {
+      const { txnId } = await tx.on(west).acquire("own");
+      await tx.sql((db) => db.insert("orders", txnId));
+    },
+    { retries: 0 },
+  );
   expect(server.table("orders")).toHaveLength(1);
 });
 
