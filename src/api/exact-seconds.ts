@@ -1,7 +1,7 @@
 /**
  * Sends durations with millisecond precision. The protocol has whole seconds, and servers refuse
- * unknown fields. So a request has its seconds rounded up, and the exact values travel where an
- * a Go or 0.1.0 server ignores them: as `ttl_seconds=0.3,block_seconds=1.5` in a header, or in the
+ * unknown fields. So a request has its seconds rounded up, and the exact values travel where a
+ * Go or 0.1.0 server ignores them: as `ttl_seconds=0.3,block_seconds=1.5` in a header, or in the
  * context of a WebSocket packet.
  */
 import { failure } from "./errors.ts";
@@ -28,6 +28,16 @@ export const neverUnix = 253_402_300_799;
 /** Rounded, as 1.001 * 1000 is not 1001. */
 export function msOfSeconds(seconds: number): number {
   return Math.round(seconds * 1000);
+}
+
+/**
+ * What is left of a wait, in the protocol's seconds: -1 once it is over. 0 and -1 do not change.
+ */
+export function blockSecondsLeft(seconds: number, waitedMs: number, exact = false): number {
+  if (seconds <= 0) return seconds;
+  const leftMs = Math.ceil(msOfSeconds(seconds) - waitedMs);
+  const left = exact ? leftMs / 1_000 : Math.ceil(leftMs / 1_000);
+  return left > 0 ? left : -1;
 }
 
 /**

@@ -1,10 +1,11 @@
 import assert from "node:assert";
 import { failure, LockdError, LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
+import { blockSecondsLeft } from "../api/exact-seconds.ts";
 import type { BodyIn, Lockd, LockdCall } from "../api/lockd.ts";
 import { inlinePayloadBytesMax } from "../api/message-batch.ts";
 import type { PlainCallSender } from "../api/operations/operation.ts";
 import { closedError } from "../api/transport-call.ts";
-import { anySignal, blockSecondsLeft } from "../client/calls/call-options.ts";
+import { anySignal } from "../client/calls/call-options.ts";
 import { closeTimeoutMsDefault } from "../client/calls/common-options.ts";
 import { AttemptFailed, isLeaving, isOwned } from "../client/retry/failures.ts";
 import { isRepeatable } from "../client/retry/may-resend.ts";

@@ -8,7 +8,6 @@ import {
   LockdTimeoutError,
   LockdTransportError,
 } from "../../api/errors.ts";
-import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import type { Call, CallOptions } from "./call-types.ts";
@@ -52,16 +51,6 @@ export type WaitMs = number | "forever" | "none" | undefined;
 export function blockSeconds(waitMs: WaitMs): number {
   if (waitMs === undefined || waitMs === "forever" || waitMs === Infinity) return 0;
   return waitMs === "none" || waitMs === 0 ? -1 : protocolSeconds("waitMs", waitMs);
-}
-
-/**
- * What is left of a wait, in the protocol's seconds: -1 once it is over. 0 and -1 do not change.
- */
-export function blockSecondsLeft(seconds: number, waitedMs: number, exact = false): number {
-  if (seconds <= 0) return seconds;
-  const leftMs = Math.ceil(msOfSeconds(seconds) - waitedMs);
-  const left = exact ? leftMs / 1_000 : Math.ceil(leftMs / 1_000);
-  return left > 0 ? left : -1;
 }
 
 /**

@@ -1,6 +1,7 @@
 import { escapeControls } from "../../api/control-characters.ts";
 import { expiresBeforeDue } from "../../api/enqueue-times.ts";
 import { failure, LockdApiError, LockdConfigError } from "../../api/errors.ts";
+import { blockSecondsLeft } from "../../api/exact-seconds.ts";
 import type { Enqueue } from "../../api/message-batch.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import {
@@ -11,13 +12,7 @@ import {
 } from "../arguments/argument-checks.ts";
 import { copyOfBody, copyOfDedupeKey, copyOfJson } from "../arguments/copies.ts";
 import { jsonBody, streamedBody } from "../calls/body-input.ts";
-import {
-  blockSecondsLeft,
-  callOptions,
-  isStreamLost,
-  positiveMs,
-  transportOptions,
-} from "../calls/call-options.ts";
+import { callOptions, isStreamLost, positiveMs, transportOptions } from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
 import { ClientBase } from "../calls/client-base.ts";
 import { isFirstWarning, warnProgram } from "../calls/client-options.ts";

@@ -1,9 +1,9 @@
 /** Waits for the keys of a `lockd run`. */
 import { failure } from "../../api/errors.ts";
+import { blockSecondsLeft } from "../../api/exact-seconds.ts";
 import type { AcquireRequest, KeyAddress, Lockd } from "../../api/lockd.ts";
 import { lockOrderName, sameKey } from "../../api/names.ts";
 import { UsageError } from "../../api/usage-error.ts";
-import { blockSecondsLeft } from "../../client/calls/call-options.ts";
 import { checkJoined, isKeyOf, requestLease } from "../../client/leases/acquire.ts";
 import type { LeaseKeeper } from "../../client/leases/lease-keeper.ts";
 import { abortLater } from "../../platform/pause.ts";

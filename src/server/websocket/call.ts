@@ -3,7 +3,7 @@
 import type { IncomingMessage } from "node:http";
 import { type Caller, permissionsFor } from "../../api/access.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
-import { joinExact } from "../../api/exact-seconds.ts";
+import { blockSecondsLeft, joinExact } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { AcquireRequest } from "../../api/keys.ts";
 import type { ResponseReader } from "../../api/lockd.ts";
@@ -262,8 +262,10 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
   async #acquireWithinLimit({ run }: WebSocketRoute, request: AcquireRequest): Promise<unknown> {
     const { router } = this.#deps;
     const { clock } = router;
-    const endsMs = clock.monotonicMs() + (request.blockSeconds ?? 0) * 1000;
-    let { blockSeconds } = request;
+    const limitSeconds = request.blockSeconds ?? 0;
+    const startedMs = clock.monotonicMs();
+    const endsMs = startedMs + limitSeconds * 1000;
+    let blockSeconds = limitSeconds;
     for (;;) {
       try {
         return await run(router.lockd, { ...request, blockSeconds } as never, this);
@@ -277,8 +279,8 @@ export class WebSocketCall implements RoutedCall, ResponseReader, OpenCall {
       });
       const mayTry = await this.#outlastSuspension().finally(() => timer.cancel());
       if (!mayTry) throw failure("use_http", "this connection is closing");
-      const leftSeconds = Math.ceil((endsMs - clock.monotonicMs()) / 1000);
-      blockSeconds = isOver || leftSeconds <= 0 ? -1 : leftSeconds;
+      const waitedMs = clock.monotonicMs() - startedMs;
+      blockSeconds = isOver ? -1 : blockSecondsLeft(limitSeconds, waitedMs, request.exact);
     }
   }
 

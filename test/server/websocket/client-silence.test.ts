@@ -107,14 +107,15 @@ test("it joins the line again if its client is back while the key is held", asyn
 });
 
 test.each([
-  { backAtMs: 590_000, blockSeconds: 10 },
+  { backAtMs: 590_500, blockSeconds: 10 },
+  { backAtMs: 590_500, blockSeconds: 9.5, context: { exact_seconds: "block_seconds=600" } },
   // In the protocol, 0 would mean a wait without a limit.
   { backAtMs: 600_000, blockSeconds: -1 },
-])("it waits only for the rest of its limit: %j", async ({ backAtMs, blockSeconds }) => {
+])("it waits only for the rest of its limit: %j", async ({ backAtMs, blockSeconds, context }) => {
   const { client, clock, lockd, waiters } = await served();
   const startMs = Math.ceil(clock.monotonicMs());
   const monotonicMs = vi.spyOn(clock, "monotonicMs").mockReturnValue(startMs as never);
-  client.send([1, "acquire", { ...held, block_seconds: 600 }]);
+  client.send([1, "acquire", { ...held, block_seconds: 600 }, context ?? {}]);
   await until(async () => (await waiters()) === 1);
   staySilent(30);
   await until(async () => (await waiters()) === 0);
