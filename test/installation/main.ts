@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { globSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { announceInstallation } from "../support/announce.ts";
@@ -27,10 +27,19 @@ function installedNpm(major: string): string {
   return path.join(prefix, "node_modules/npm/bin/npm-cli.js");
 }
 
+/** The clone's own Node.js. Without its headers, node-gyp would download them from nodejs.org. */
+function nodeWithHeaders(): string {
+  const [headers] = globSync("node_modules/node/node_modules/*/include", { cwd: root });
+  assert(headers !== undefined, "the package node has no headers; run npm ci");
+  return path.join(root, path.dirname(headers));
+}
+
 async function tryWay(user: User, { npm, source, isGlobal, scripts }: Way): Promise<void> {
   const words = ["npm install", isGlobal ? "--global" : "", scripts];
-  // There npm 10 runs node-gyp for better-sqlite3, which needs Python and make.
-  if (source === "git" && npm === "10" && scripts === "") words.unshift("PATH=$PATH:/usr/bin");
+  // There npm 10 runs node-gyp for better-sqlite3, which needs Python, make and Node.js's headers.
+  if (source === "git" && npm === "10" && scripts === "") {
+    words.unshift("PATH=$PATH:/usr/bin", `npm_config_nodedir='${nodeWithHeaders()}'`);
+  }
   if (source === "git" && npm === "12") words.push("--allow-git=all");
   if (source === "git" && isGlobal && npm !== "12") {
     // npm 11 runs nothing of lockd with --ignore-scripts, so there lockd cannot advise.
