@@ -182,8 +182,9 @@ describe.concurrent("when signalled to stop", () => {
     const working = sandbox.start(["work", "stubborn", ...limits, "--", "./beat.sh", file]);
     await waitForHeartbeats(file);
     working.child.kill("SIGTERM");
-    expect((await working.ended).code).toBe(143);
-    expect(await countsOf("stubborn")).toMatchObject({ ready: 1, dead: 0, in_flight: 0 });
+    const { code, stderr } = await working.ended;
+    expect(code, stderr).toBe(143);
+    expect(await countsOf("stubborn"), stderr).toMatchObject({ ready: 1, dead: 0, in_flight: 0 });
     const seen = heartbeatsIn(file).length;
     await sleep(300);
     expect(heartbeatsIn(file).length).toBe(seen);
