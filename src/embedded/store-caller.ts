@@ -286,16 +286,26 @@ export class StoreCaller {
     return this.inline.run(info, this.#optionsLeft(call), () => work);
   }
 
-  async #runOn<T>(route: Route, call: StoreCall, attempt: Attempt<T>): Promise<T> {
+  #runOn<T>(route: Route, call: StoreCall, attempt: Attempt<T>): Promise<T> {
     this.#reportRoute(isInline(route) ? "inline" : "owner");
     const options = this.#optionsLeft(call);
     const waitSeconds = this.#waitLeft(call);
-    if (!isInline(route)) return await attempt(route, options, waitSeconds);
+    if (!isInline(route)) return attempt(route, options, waitSeconds);
     const run = (limited: LockdCall): Promise<T> => {
       const send = (): Promise<T> => attempt(route.lockd, limited, waitSeconds);
       return call.changes && route.confirmed ? route.confirmed(send) : send();
     };
-    if (call.waits === undefined) return await this.inline.run(call, options, run);
+    if (call.waits === undefined) return this.inline.run(call, options, run);
+    return this.#runWaiting(route, call, options, run);
+  }
+
+  /** Runs a call that may wait in the engine, until the route changes or all waits are ended. */
+  async #runWaiting<T>(
+    route: InlineEngine,
+    call: StoreCall,
+    options: LockdCall,
+    run: (limited: LockdCall) => Promise<T>,
+  ): Promise<T> {
     const moved = new AbortController();
     const unwatch = this.#watchRoute(route, () => moved.abort(new RouteChanged()));
     const signal = anySignal(options.signal, moved.signal);

@@ -11,7 +11,10 @@ import { firstFailingStep } from "../common/record-store.ts";
 import { noteWrites } from "./recent-rows.ts";
 import type { Statements } from "./rows-schema.ts";
 
-/** Rows that one statement reads or writes. Starting a statement costs as much as a small row. */
+/**
+ * Rows that one statement reads or writes. Starting a statement costs as much as a small row.
+ * Their values are spread, because better-sqlite3 binds arguments faster than an array.
+ */
 const statementRowsMax = 16;
 
 /** Each batch sees the writes of those before it. Writes nothing if all of them conflict. */
@@ -55,7 +58,7 @@ function storedTags(statements: Statements, batches: readonly WriteBatch[]) {
   const tags = new Map<string, VersionTag | undefined>();
   for (let from = 0; from < names.length; from += statementRowsMax) {
     const some = names.slice(from, from + statementRowsMax);
-    const found = statements.seqOfMany(some.length).all(some) as [number, number][];
+    const found = statements.seqOfMany(some.length).all(...some) as [number, number][];
     for (const [at, seq] of found) tags.set(some[at] as string, tagOf(seq));
   }
   return tags;
@@ -93,9 +96,9 @@ export function writeRows(
   const last = new Map<string, JournalEntry>();
   for (const entry of entries) last.set(entry.name, entry);
   const values: unknown[] = [];
-  const put = () => statements.putMany(values.length / 3).run(values.splice(0));
+  const put = () => statements.putMany(values.length / 3).run(...values.splice(0));
   const deleted: string[] = [];
-  const remove = () => statements.deleteMany(deleted.length).run(deleted.splice(0));
+  const remove = () => statements.deleteMany(deleted.length).run(...deleted.splice(0));
   for (const { name, seq, bytes } of last.values()) {
     if (bytes === undefined) {
       if (deleted.push(name) === statementRowsMax) remove();
