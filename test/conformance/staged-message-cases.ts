@@ -116,8 +116,6 @@ export function stagedMessageCases(fixture: LockdFixture): void {
       expect(await drained(queue)).toEqual([]);
       const stats = await queue.queues.stats({ queue: queue.queue });
       expect([stats.available, stats.pendingCandidates]).toEqual([false, 0]);
-      const { queues } = await queue.queues.list({ limit: 1000 });
-      expect(queues.map((one) => one.queue)).not.toContain(queue.queue);
       const { letters } = await queue.queues.deadLetters({ queue: queue.queue });
       expect(letters).toEqual([]);
       const invented = { leaseId: longAgo, fencingToken: 1, txnId: txn.txnId, metaEtag: longAgo };
@@ -136,6 +134,16 @@ export function stagedMessageCases(fixture: LockdFixture): void {
       expect(await drained(queue)).toEqual([]);
       expect(await txn.standings()).toEqual(["gone"]);
     }
+  });
+
+  // No commit follows: on a busy machine, listing the queues of all cases outlasts a transaction.
+  test("a queue that has only a staged message is not listed", async ({ expect }) => {
+    const queue = new QueueFixture(fixture);
+    const txn = new Txn(fixture);
+    await txn.send(queue, "hello");
+    const { queues } = await queue.queues.list({ limit: 1000 });
+    expect(queues.map((one) => one.queue)).not.toContain(queue.queue);
+    await txn.end("rollback");
   });
 
   test("an enqueue after the commit is refused, and leaves nothing", async ({ expect }) => {
