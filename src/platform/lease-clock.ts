@@ -1,6 +1,9 @@
 /**
  * The clock that times leases. It never jumps, keeps running while the machine sleeps, and reads
  * the same in every process of the machine, so that a deadline can be passed to the watchdog.
+ *
+ * A process may be paused between any two readings of its raw clocks. So each difference of two
+ * readings is taken in the order in which a pause makes it too small, and the largest one counts.
  */
 import { uptime } from "node:os";
 import { performance } from "node:perf_hooks";
@@ -9,6 +12,8 @@ import { performance } from "node:perf_hooks";
 export interface RawClocks {
   /** Never jumps; on Linux it stands still while the machine sleeps. */
   readonly steadyMs: () => number;
+  /** The steady clock from an origin that all processes share; slower to read. */
+  readonly sharedMs?: () => number;
   /** Time since boot, sleep included, but coarse; undefined where the steady clock counts sleep. */
   readonly bootMs: (() => number) | undefined;
   readonly wallMs?: () => number;
@@ -17,10 +22,13 @@ export interface RawClocks {
 /** Milliseconds by which two readings of one moment may differ. */
 const coarseMs = 20;
 
+/** Attempts to read several clocks without a pause between them. */
+const attemptsMax = 10;
+
 function systemClocks(): RawClocks {
-  const originMs = Number(process.hrtime.bigint()) / 1e6 - performance.now();
   return {
-    steadyMs: () => originMs + performance.now(),
+    steadyMs: () => performance.now(),
+    sharedMs: () => Number(process.hrtime.bigint()) / 1e6,
     // Elsewhere uptime follows the wall clock, and the steady clock already counts sleep.
     bootMs: process.platform === "linux" ? () => uptime() * 1_000 : undefined,
   };
@@ -36,7 +44,10 @@ export class LeaseClock {
   #wallAheadMs = Number.NaN;
 
   constructor(raw: RawClocks = systemClocks()) {
-    this.#steadyMs = raw.steadyMs;
+    const { steadyMs, sharedMs } = raw;
+    const sample = (): number => (sharedMs === undefined ? 0 : sharedMs() - steadyMs());
+    const originMs = Math.max(...Array.from({ length: attemptsMax }, sample));
+    this.#steadyMs = () => originMs + steadyMs();
     this.#bootMs = raw.bootMs;
     this.#wallMs = raw.wallMs ?? Date.now;
     this.read();
@@ -49,16 +60,21 @@ export class LeaseClock {
 
   /** `nowMs` together with the wall clock at the same moment. */
   read(): { readonly upMs: number; readonly wallMs: number } {
-    const steadyMs = this.#steadyMs();
-    const wallMs = this.#wallMs();
-    // The wall clock gains on the steady clock after a sleep, but also when it is set. Time since
-    // boot tells the two apart, but costs a hundred times as much to read.
-    if (!(Math.abs(wallMs - steadyMs - this.#wallAheadMs) < coarseMs)) {
-      this.#wallAheadMs = wallMs - steadyMs;
-      const aheadMs = (this.#bootMs?.() ?? steadyMs) - steadyMs;
-      if (aheadMs > this.#sleptMs + coarseMs) this.#sleptMs = aheadMs;
+    for (let attempt = 1; ; attempt += 1) {
+      let steadyMs = this.#steadyMs();
+      const wallMs = this.#wallMs();
+      // The wall clock gains on the steady clock after a sleep or a pause, and when it is set. Time
+      // since boot tells a sleep from the others, but costs a hundred times as much to read.
+      const isUnchanged = Math.abs(wallMs - steadyMs - this.#wallAheadMs) < coarseMs;
+      if (!isUnchanged) {
+        const bootMs = this.#bootMs?.() ?? Number.NEGATIVE_INFINITY;
+        steadyMs = this.#steadyMs();
+        // A pause that has hidden some sleep also spoils this lead, so the next attempt looks again.
+        this.#wallAheadMs = wallMs - steadyMs;
+        if (bootMs - steadyMs > this.#sleptMs + coarseMs) this.#sleptMs = bootMs - steadyMs;
+      }
+      if (isUnchanged || attempt === attemptsMax) return { upMs: steadyMs + this.#sleptMs, wallMs };
     }
-    return { upMs: steadyMs + this.#sleptMs, wallMs };
   }
 
   /** The offset that another process needs to read the same time; see {@link follow}. */

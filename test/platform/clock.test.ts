@@ -47,6 +47,16 @@ test("the time since boot is read only when wall and steady clock diverge", () =
   expect(now.looks).toBe(looks);
 });
 
+test("a wall clock that never agrees with the steady clock cannot hold a reading up", () => {
+  let wallMs = 0;
+  const setEachTime = (): number => {
+    wallMs += 1_000;
+    return wallMs;
+  };
+  const clock = new LeaseClock({ steadyMs: () => 7, bootMs: () => 7, wallMs: setEachTime });
+  expect(clock.nowMs()).toBe(7);
+});
+
 test("two clocks on one machine agree on the time and the boot", () => {
   const one = new SystemClock().read();
   const other = new SystemClock().read();

@@ -67,11 +67,7 @@ export class StoreClock implements Clock {
   }
 
   wallMs(): Instant {
-    let next = advanceReading(this.#time, this.#machine.read());
-    if (next.steps !== this.#time.steps) {
-      // The process may have been paused between reading uptime and wall time: confirm the step.
-      next = advanceReading(this.#time, this.#machine.read());
-    }
+    const next = advanceReading(this.#time, this.#machine.read());
     const hasStepped = next.steps !== this.#time.steps;
     this.#time = next;
     if (hasStepped) this.#onStep(Math.round(next.steps.at(-1)?.byMs ?? 0));

@@ -34,6 +34,7 @@ interface Dependencies {
 export class Periods {
   /** Checks whose result depended on whether a power-off counts. */
   decidedByPowerOff = 0;
+  isInUse = false;
   readonly #deps: Dependencies;
   readonly #running = new Map<string, Started>();
 
@@ -42,10 +43,12 @@ export class Periods {
   }
 
   async start({ queues }: Engine): Promise<void> {
+    this.isInUse = true;
     const configured = queues.configure({ queue: "rated", rate: `1/${rateSeconds / 3_600}h` });
     await this.#deps.machine.advance(1_000);
     await configured;
     await queues.enqueue({ queue: "rated" }, Buffer.from("m"));
+    this.isInUse = false;
   }
 
   poweredOff(offMs: number): void {
@@ -57,11 +60,13 @@ export class Periods {
 
   async use(engine: Engine): Promise<void> {
     const { machine, rng } = this.#deps;
-    // No process starts within the millisecond to which the saved clock is rounded.
-    await machine.advance(2);
+    // No process starts within the few milliseconds by which two may read the time differently.
+    await machine.advance(50);
+    this.isInUse = true;
     await this.#useWindow(engine, rng.pick(windowsSeconds));
     if (rng.chance(0.3)) await this.#useTtl(engine, rng.pick([600, 10 * hourSeconds]));
     if (rng.chance(0.3)) await this.#useRate(engine);
+    this.isInUse = false;
   }
 
   async #useWindow({ queues }: Engine, seconds: number): Promise<void> {

@@ -1,16 +1,18 @@
 /**
- * One machine that sleeps, reboots with a right or wrong clock, has its clock set and its server
- * killed. Lease holders run elsewhere, by their own clocks, and notice none of that.
+ * One machine that sleeps, reboots with a right or wrong clock, has its clock set, and its server
+ * paused and killed. Lease holders run elsewhere, by their own clocks, and notice none of that.
  */
 import type { AcquireResult } from "../../../src/api/keys.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { StoreClock } from "../../../src/engine/store-clock/store-clock.ts";
+import type { LeaseClock } from "../../../src/platform/lease-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { VirtualMachine } from "../../support/virtual-machine.ts";
-import type { Mutant } from "../mutant.ts";
 import { Rng } from "../rng.ts";
 import { Trace } from "../trace.ts";
 import type { Violation } from "../violation.ts";
+import { type ClockMutant, leaseClockOf } from "./mutants.ts";
+import { processClock } from "./paused-process.ts";
 import { Periods } from "./periods.ts";
 
 const second = 1_000;
@@ -43,37 +45,34 @@ class ClockSimulation {
   readonly machine: VirtualMachine;
   granted = 0;
   delivered = 0;
+  pauses = 0;
   /** Only in the seeds whose wall clock is always right. */
   readonly periods: Periods | undefined;
   readonly #rng: Rng;
   readonly #held = new Map<string, Held>();
   /** True times at which messages are due. */
   readonly #due = new Map<string, number>();
-  #engine: Engine;
+  readonly #isLinux: boolean;
+  readonly #ClockClass: typeof LeaseClock;
+  #engine!: Engine;
   #wallIsRight = true;
+  /** Since the last boot. */
+  #sleptMs = 0;
 
-  static async open(seed: number, keepTrace: boolean): Promise<ClockSimulation> {
+  constructor(seed: number, keepTrace: boolean, ClockClass: typeof LeaseClock) {
+    this.#ClockClass = ClockClass;
     const rng = new Rng(seed, "clock");
     const machine = new VirtualMachine(new ScriptedStore({ exclusive: rng.chance(0.5) }));
-    return new ClockSimulation(
-      { rng, machine, trace: new Trace(keepTrace) },
-      await machine.start(),
-    );
-  }
-
-  private constructor(
-    deps: { readonly rng: Rng; readonly machine: VirtualMachine; readonly trace: Trace },
-    engine: Engine,
-  ) {
-    this.#rng = deps.rng;
-    this.machine = deps.machine;
-    this.trace = deps.trace;
-    this.#engine = engine;
+    this.#rng = rng;
+    this.machine = machine;
+    this.trace = new Trace(keepTrace);
+    this.#isLinux = rng.chance(0.7);
     const violate = (name: string, text: string): void => this.#violated("period", name, text);
-    this.periods = deps.rng.chance(0.3) ? new Periods({ ...deps, violate }) : undefined;
+    this.periods = rng.chance(0.3) ? new Periods({ rng, machine, violate }) : undefined;
   }
 
   async run(): Promise<void> {
+    await this.#start();
     await this.periods?.start(this.#engine);
     for (let event = 0; event < eventsMax; event += 1) {
       await this.#event();
@@ -113,11 +112,10 @@ class ClockSimulation {
       .acquire({ key, owner: "w", ttlSeconds, blockSeconds: -1 })
       .catch(() => undefined);
     this.#note(`acquire ${key} for ${ttlSeconds} s: ${lease === undefined ? "held" : "granted"}`);
-    if (lease === undefined) this.#refused(key, before);
+    if (lease === undefined) this.#refused(key, before, nowMs);
     else {
-      if (before !== undefined && nowMs < before.validUntilMs) {
-        this.#violated("one holder", key, `granted ${before.validUntilMs - nowMs} ms too early`);
-      }
+      const earlyMs = (before?.validUntilMs ?? 0) - this.machine.trueMs;
+      if (earlyMs > 0) this.#violated("one holder", key, `granted ${earlyMs} ms too early`);
       this.granted += 1;
       const validUntilMs = nowMs + sureMs(ttlSeconds);
       this.#held.set(key, { lease, ttlSeconds, validUntilMs, requestedAtMs: undefined });
@@ -125,15 +123,14 @@ class ClockSimulation {
   }
 
   /** A key must become free within one lease TTL of the first request for it. */
-  #refused(key: string, held: Held | undefined): void {
-    const nowMs = this.machine.trueMs;
+  #refused(key: string, held: Held | undefined, nowMs: number): void {
     if (held === undefined) this.#violated("free in time", key, "held by nobody");
     else {
-      held.requestedAtMs ??= nowMs;
+      held.requestedAtMs ??= this.machine.trueMs;
       const ttlMs = held.ttlSeconds * second;
       const lateMs = nowMs - held.requestedAtMs - ttlMs * (1 + toleranceShare) - toleranceMs;
       if (lateMs <= 0) return;
-      if (held.mayRunAgain) held.requestedAtMs = nowMs;
+      if (held.mayRunAgain) held.requestedAtMs = this.machine.trueMs;
       else this.#violated("free in time", key, `still held ${lateMs} ms too late`);
       held.mayRunAgain = false;
     }
@@ -148,7 +145,11 @@ class ClockSimulation {
       .keepAlive({ ...lease, ttlSeconds })
       .catch((error: unknown) => error);
     this.#note(`renew ${key}: ${renewed instanceof Error ? renewed.message : "done"}`);
-    if (renewed instanceof Error) this.#violated("one holder", key, `lost: ${renewed.message}`);
+    if (renewed instanceof Error) {
+      const isInTime = this.machine.trueMs < held.validUntilMs;
+      if (isInTime) this.#violated("one holder", key, `lost: ${renewed.message}`);
+      return;
+    }
     held.validUntilMs = nowMs + sureMs(ttlSeconds);
     held.requestedAtMs = undefined;
     held.mayRunAgain = false;
@@ -164,19 +165,23 @@ class ClockSimulation {
 
   async #dequeue(): Promise<void> {
     const request = { queue: "q", owner: "c", waitSeconds: -1, pageSize: 64 };
+    const askedAtMs = this.machine.trueMs;
     const deliveries = await this.#engine.queues.dequeue(request).catch(() => []);
     this.#note(`dequeue: ${deliveries.length}`);
+    // A dequeue that runs out of time returns what it has.
+    const mayBeShort = this.machine.trueMs - askedAtMs > second;
     for (const delivery of deliveries) {
       await this.#engine.queues.ack(delivery).catch((error: unknown) => {
-        this.#violated("one holder", delivery.messageId, `lost: ${error}`);
+        const tookMs = this.machine.trueMs - askedAtMs;
+        const isInTime = tookMs < sureMs(delivery.visibilityTimeoutSeconds);
+        if (isInTime) this.#violated("one holder", delivery.messageId, `lost: ${error}`);
       });
       this.#due.delete(delivery.messageId);
       this.delivered += 1;
     }
-    const nowMs = this.machine.trueMs;
     for (const [messageId, dueMs] of this.#due) {
-      const lateMs = nowMs - dueMs - toleranceMs - 36_000 * second * toleranceShare;
-      if (lateMs > 0) this.#violated("in time", messageId, `${lateMs} ms late`);
+      const lateMs = askedAtMs - dueMs - toleranceMs - 36_000 * second * toleranceShare;
+      if (lateMs > 0 && !mayBeShort) this.#violated("in time", messageId, `${lateMs} ms late`);
     }
   }
 
@@ -192,7 +197,19 @@ class ClockSimulation {
 
   async #sleep(ms: number): Promise<void> {
     this.#note(`sleeps for ${ms.toFixed(0)} ms`);
+    this.#sleptMs += ms;
     await this.machine.sleep(ms);
+  }
+
+  /** Half of the pauses are sleeps of the whole machine. */
+  #pause(ms: number): void {
+    // A period is checked against one moment, which a pause within its calls would blur.
+    if (this.periods?.isInUse === true) return;
+    const isSleep = this.#rng.chance(0.5);
+    this.#note(`${isSleep ? "sleeps" : "is paused"} for ${ms} ms between two clock readings`);
+    if (isSleep) this.#sleptMs += ms;
+    this.machine.work(ms);
+    this.pauses += 1;
   }
 
   async #restart(): Promise<void> {
@@ -202,13 +219,21 @@ class ClockSimulation {
   }
 
   async #start(): Promise<void> {
-    const { machine } = this;
+    const machine = processClock({
+      machine: this.machine,
+      ClockClass: this.#ClockClass,
+      rng: this.#rng,
+      isLinux: this.#isLinux,
+      sleptMs: () => this.#sleptMs,
+      pause: (ms) => this.#pause(ms),
+      violate: (text) => this.#violated("true readings", "the process", text),
+    });
     const onStep = (byMs: number): void => {
       // The clock will show the time of a lease's last write again, so the lease may look new.
       if (byMs < 0) for (const held of this.#held.values()) held.mayRunAgain = true;
     };
-    const clock = await StoreClock.open({ store: machine.store, machine, onStep });
-    this.#engine = await machine.start(clock);
+    const clock = await StoreClock.open({ store: this.machine.store, machine, onStep });
+    this.#engine = await this.machine.start(clock);
   }
 
   async #reboot(offMs: number): Promise<void> {
@@ -220,6 +245,7 @@ class ClockSimulation {
     // If the clock was wrong before or after, the downtime is unknown.
     if (!this.#wallIsRight || aheadMs !== 0) this.#due.clear();
     await this.machine.reboot(offMs, aheadMs);
+    this.#sleptMs = 0;
     this.periods?.poweredOff(offMs);
     this.#wallIsRight = aheadMs === 0;
     await this.machine.advance(this.#rng.between(second, 40 * second));
@@ -245,14 +271,16 @@ function sureMs(ttlSeconds: number): number {
 
 export async function runClockSeed(
   seed: number,
-  options: { readonly mutant?: Mutant; readonly trace?: boolean } = {},
+  options: { readonly mutant?: ClockMutant; readonly trace?: boolean } = {},
 ) {
   const restore = options.mutant?.install?.();
   try {
-    const simulation = await ClockSimulation.open(seed, options.trace === true);
+    const ClockClass = await leaseClockOf(options.mutant);
+    const simulation = new ClockSimulation(seed, options.trace === true, ClockClass);
     await simulation.run();
-    const { violations, trace, granted, delivered } = simulation;
-    const counts = { granted, delivered, periods: simulation.periods?.decidedByPowerOff ?? 0 };
+    const { violations, trace, granted, delivered, pauses } = simulation;
+    const periods = simulation.periods?.decidedByPowerOff ?? 0;
+    const counts = { granted, delivered, pauses, periods };
     return { seed, violations, traceHash: trace.hash, trace: trace.lines, ...counts };
   } finally {
     restore?.();

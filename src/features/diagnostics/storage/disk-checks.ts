@@ -135,8 +135,11 @@ async function networkFileSystem(directory: string): Promise<string> {
 
 async function clockSkew(probe: string): Promise<string | undefined> {
   const file = path.join(probe, "clock");
+  const beforeMs = Date.now();
   await writeSynced(file, "x");
-  const skewMs = Math.abs((await stat(file)).mtimeMs - Date.now());
+  const { mtimeMs } = await stat(file);
+  // The time that the write took, or for which this process was paused, is no skew.
+  const skewMs = Math.max(beforeMs - mtimeMs, mtimeMs - Date.now());
   return skewMs < clockSkewMs ? undefined : `files are ${Math.round(skewMs)} ms off our clock`;
 }
 

@@ -10,6 +10,7 @@ import {
   okFinding,
   warnFinding,
 } from "../../../../cli/output/finding.ts";
+import { LeaseClock } from "../../../../platform/lease-clock.ts";
 import { shellWord } from "../../../../platform/text.ts";
 import { abandonedDirectories } from "../../../../runner/work/payload-directories.ts";
 
@@ -28,7 +29,9 @@ export interface ClockReading {
 }
 
 export function readClocks(): ClockReading {
-  return { wallMs: Date.now(), monotonicMs: performance.now() };
+  // Neither a pause between two readings nor a sleep may look like a jump.
+  const { wallMs, upMs } = new LeaseClock().read();
+  return { wallMs, monotonicMs: upMs };
 }
 
 /** A step of the wall clock makes running leases shorter or longer than they should be. */

@@ -96,8 +96,10 @@ export class Grantor {
     const endpoint = normalEndpoint(info.leaderEndpoint ?? "") ?? "";
     // The two clocks may differ. A server names itself only while it leads, and renews soon.
     const leastMs = endpoint === source ? leaseMs / 2 : 0;
+    // This clock is read first, so that a pause between the readings cannot lengthen the grant.
+    const nowMs = this.#nowMs;
     const remainingMs = Math.max(leastMs, Math.min(leaseMs, expiresAtMs - clock.wallMs()));
-    const untilMs = this.#nowMs + remainingMs;
+    const untilMs = nowMs + remainingMs;
     this.#set(follow(this.#grant, { id, endpoint, term, untilMs }, this.#nowMs));
     return this.remainingMs > 0 && this.#grant.isObserved;
   }
