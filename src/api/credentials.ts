@@ -11,7 +11,7 @@ export interface BundleOptions {
   bundlePem?: string | Uint8Array | undefined;
   /**
    * A DNS name, IP address or SPIFFE id that the server's certificate must have; several are
-   * separated by commas. Default: any server certificate of the bundle's CA is accepted.
+   * separated by commas. Default: the endpoint's host, unless the certificate names a lockd server.
    */
   serverName?: string | undefined;
 }

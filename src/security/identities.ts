@@ -3,8 +3,9 @@
  * `dns:NAME`, `ip:ADDRESS` and `cn:NAME`. They are read from the DER bytes and compared whole.
  */
 import { isIP } from "node:net";
+import type { PeerCertificate } from "node:tls";
 import { LockdConfigError } from "../api/errors.ts";
-import { altNamesOf, commonNamesOf } from "./certificate.ts";
+import { altNamesOf, commonNamesOf, nodeIdIn } from "./certificate.ts";
 
 /** The names of a certificate, the most specific first. */
 export function identitiesOf(certificate: { readonly raw: Buffer }): string[] {
@@ -68,4 +69,17 @@ export function serverNameRefusal(
   if (wanted.some((one) => isAmong(one, identities))) return undefined;
   const has = identities.map(identityText).join(", ") || "no name";
   return `the server's certificate is for ${has}, not for ${wanted.map(identityText).join(" or ")}`;
+}
+
+/**
+ * Why the server at `host` is refused. A company's CA also signs for other services, so without
+ * `wanted` names a certificate must be for `host`, unless it says that it is a lockd server's.
+ */
+export function serverRefusal(host: string, peer: PeerCertificate, wanted?: readonly string[]) {
+  if (wanted !== undefined) return serverNameRefusal(peer, wanted);
+  const { uris, dns } = altNamesOf(peer);
+  // lockd writes the name `*`, which no TLS library matches, if it is given no hosts.
+  if (nodeIdIn(uris) !== undefined || dns.includes("*")) return undefined;
+  const mismatch = process.getBuiltinModule("node:tls").checkServerIdentity(host, peer);
+  return mismatch && serverNameRefusal(peer, [host]);
 }

@@ -9,6 +9,7 @@ import { pause, within } from "../ports/clock.ts";
 import { isForwarded } from "./gate.ts";
 import { http1Server } from "./http/http1-server.ts";
 import type { HttpRequest, HttpResponse } from "./http/messages.ts";
+import { foreignHost } from "./http/origin-check.ts";
 import { limitStalls, type StallOptions } from "./http/stalled-bodies.ts";
 import {
   type Connections,
@@ -44,9 +45,11 @@ const sys = "server.shutdown.controller";
 export type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
 export interface ServerOptions
-  extends Omit<RouterDependencies, "callerOf" | "forwarder" | "enrol">,
+  extends Omit<RouterDependencies, "callerOf" | "foreignHost" | "forwarder" | "enrol">,
     StallOptions {
   readonly listeners: readonly ListenerAddress[];
+  /** The URL by which others know this server. */
+  readonly self?: string | undefined;
   /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
   readonly tls?: TlsOptions | undefined;
   /** Issues certificates to the peer that has proved the key of `leaf`. */
@@ -111,6 +114,8 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   const router = new Router({
     ...options,
     callerOf: (request) => callerOf(request, secure),
+    foreignHost: (request) =>
+      options.listeners.map((one) => foreignHost(request, one, options.self)).find(Boolean),
     enrol(body, request) {
       const peer = isForwarded(request) ? undefined : peerOn(request.socket);
       return peer && options.enrol?.(body, peer.leaf);

@@ -14,7 +14,8 @@ import { Fleet } from "../support/fleet.ts";
 
 const ca = await TestCa.make();
 const id = (name: string) => `spiffe://example.org/${name}`;
-const svid = (name: string) => ca.server({ uris: [id(name)], hosts: [`${name}.example.org`] });
+const svid = (name: string) =>
+  ca.server({ uris: [id(name)], hosts: [`${name}.example.org`, "127.0.0.1"] });
 
 function site(context: TestContext) {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-rights-"));

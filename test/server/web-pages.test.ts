@@ -1,5 +1,6 @@
 /** What browsers send for web pages, links and preflights. */
 import { once } from "node:events";
+import { hostname } from "node:os";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { queueCalls } from "../../src/api/operations/queues.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
@@ -45,6 +46,8 @@ test.each(paths)("no page of another site reaches %s", async (path) => {
     { headers: { "Sec-Fetch-Site": "same-origin", Host: "shop.example" } },
     { headers: { "Sec-Fetch-Site": "same-origin", Host: "shop.example.:9341" } },
     { headers: { "User-Agent": "Mozilla/5.0 (X11)", Host: "shop.example:9341" }, method: "GET" },
+    { headers: { "User-Agent": "page", Host: "shop.example:9341" }, method: "GET" },
+    { headers: { Host: "shop.example", "X-Forwarded-Host": "localhost" } },
   ];
   for (const requested of foreign) {
     const response = await ask(path, requested);
@@ -56,7 +59,8 @@ test.each(paths)("no page of another site reaches %s", async (path) => {
 const stats = "/v1/queue/stats?queue=q";
 
 test.each<readonly [string, Asked]>([
-  ["a client that is no browser", { headers: { Host: "locks.example" } }],
+  ["a proxy that speaks HTTP/1.0", { headers: { Host: "locks.example" }, version: "1.0" }],
+  ["a client that uses the machine's name", { headers: { Host: `${hostname()}:9341` } }],
   ["an old browser", { headers: { "User-Agent": "Mozilla/5.0 (X11)" }, method: "GET" }],
   ["an address typed into a browser", { headers: { "Sec-Fetch-Site": "none" }, method: "GET" }],
   ["a name for this machine", { headers: { "Sec-Fetch-Site": "none", Host: "localhost.:9341" } }],

@@ -5,10 +5,11 @@
  */
 
 import { isIP } from "node:net";
+import { hostname } from "node:os";
 import { failure } from "../../api/errors.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import { type Endpoint, methodNotAllowed } from "../endpoints/route.ts";
-import { isLoopbackAddress } from "../listener.ts";
+import { isLoopbackAddress, type ListenerAddress } from "../listener.ts";
 import { codingOf } from "./content-coding.ts";
 import type { Exchange } from "./exchange.ts";
 import type { HttpRequest } from "./messages.ts";
@@ -52,6 +53,21 @@ export function foreignOrigin(request: HttpRequest): string | undefined {
   return isFromBrowser(request) ? foreignOriginReason(request) : undefined;
 }
 
+/**
+ * Why a plain listener on loopback refuses the request's `Host`. A page whose domain has come to
+ * resolve to this machine can read without any mark of a browser, but cannot choose that header.
+ */
+export function foreignHost(request: HttpRequest, listener: ListenerAddress, self = "") {
+  const { headers, httpVersion, socket } = request;
+  const { host = "" } = headers;
+  if (!isDomain(host) || httpVersion === "1.0" || "encrypted" in socket) return undefined;
+  if (listener.proto === "unix" || /^[0.:]*$/.test(listener.host)) return undefined;
+  const own = [hostname(), listener.host, URL.parse(self)?.hostname ?? ""].map(nameIn);
+  if (!isLoopbackAddress(socket.localAddress ?? "") || own.includes(nameIn(host))) return undefined;
+  const cure = "call it as localhost; a proxy must send Host: localhost";
+  return `"${truncate(host)}" is not a name of this server, which listens on loopback; ${cure}`;
+}
+
 /** Browsers send one of the first two headers with every write; reads may lack both. */
 function isFromBrowser({ headers }: HttpRequest): boolean {
   const { origin, "sec-fetch-site": site, "user-agent": agent } = headers;
@@ -83,9 +99,13 @@ function isOwnOrigin({ origin, host, "x-forwarded-host": forwarded }: HttpReques
 
 /** True for a name that anybody could register; `localhost` and proxy upstreams have no dot. */
 function isDomain(host: string): boolean {
-  const name = host.toLowerCase().replace(/\.?(:\d*)?$/, "");
+  const name = nameIn(host);
   const isAddress = name.startsWith("[") || isIP(name) !== 0;
   return name.includes(".") && !isAddress && !name.endsWith(".localhost");
+}
+
+function nameIn(host: string): string {
+  return host.toLowerCase().replace(/\.?(:\d*)?$/, "");
 }
 
 function truncate(value: string | readonly string[] = ""): string {

@@ -261,6 +261,7 @@ class Node {
       clock,
       random,
       telemetry,
+      self: options.ha.self,
       listeners: [options.listen, ...ownerSockets],
       onBug: deps.onBug,
     });

@@ -30,7 +30,7 @@ export function acceptWebSockets(
     asksForWebSocket(request) &&
     router.targetOf(request) === webSocketPath &&
     pipelines.isFree(request.socket) &&
-    foreignOrigin(request) === undefined &&
+    (foreignOrigin(request) ?? router.foreignHost(request)) === undefined &&
     router.callerOf(request)?.isInvited !== true &&
     !isClosing;
   server.on("upgrade", (request, socket: Socket, head) => {

@@ -5,11 +5,11 @@
  * With TLS 1.3 a client's handshake is complete before the server has checked its certificate, so a
  * refusal looks like a server that died. After a connection broke, a probe tells them apart.
  */
-import type { ConnectionOptions, SecureContext, TLSSocket } from "node:tls";
+import type { ConnectionOptions, PeerCertificate, SecureContext, TLSSocket } from "node:tls";
 import type { Credentials } from "../../../api/credentials.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { altNamesOf, rolesOf } from "../../../security/certificate.ts";
-import { serverNameRefusal } from "../../../security/identities.ts";
+import { serverRefusal } from "../../../security/identities.ts";
 import { addressOf, type Endpoint } from "./endpoints.ts";
 import { closedOnUs, outOfDate, TlsRefusal, tlsRefusal } from "./tls-refusal.ts";
 
@@ -50,8 +50,7 @@ export class MutualTls {
       ALPNProtocols: ["http/1.1"],
       // Also if NODE_TLS_REJECT_UNAUTHORIZED turns the check off.
       rejectUnauthorized: true,
-      // The endpoint's host name is not checked: lockd's own certificates need not have one.
-      checkServerIdentity: (_host, { raw }) => wrongServer(raw, dependencies.credentials),
+      checkServerIdentity: (_host, peer) => wrongServer(peer, dependencies),
     };
   }
 
@@ -165,15 +164,16 @@ function onAccepted(socket: TLSSocket, accept: () => void): void {
   socket.once("close", () => socket.bytesRead > 0 && accept());
 }
 
-function wrongServer(raw: Buffer, credentials: Credentials): TlsRefusal | undefined {
+function wrongServer(peer: PeerCertificate, { endpoint, credentials }: MutualTlsDependencies) {
   const { serverNames, wantsServerRole } = credentials;
-  const refusal = serverNames && serverNameRefusal({ raw }, serverNames);
+  const refusal = serverRefusal(addressOf(endpoint).host, peer, serverNames);
   if (refusal !== undefined) {
-    const names = "--server-name of a client, or a line `NAME server` in a server's --rights-file";
+    const names =
+      "--server-name or serverName of a client, or a line `NAME server` in a server's --rights-file";
     return new TlsRefusal(`${refusal}; check the address, and the expected name (${names})`);
   }
   if (wantsServerRole !== true) return undefined;
-  const roles = rolesOf(altNamesOf({ raw }).uris).map(({ role }) => role);
+  const roles = rolesOf(altNamesOf(peer).uris).map(({ role }) => role);
   if (roles.join() === "server") return undefined;
   const wanted = "a spiffe://lockd/server/ URI, which --tc-require-spiffe demands";
   return new TlsRefusal(`the server's certificate lacks ${wanted}`);

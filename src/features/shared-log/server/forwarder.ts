@@ -3,14 +3,15 @@
 import { once } from "node:events";
 import * as http from "node:http";
 import * as https from "node:https";
-import type { Socket } from "node:net";
+import { isIP, type Socket } from "node:net";
 import { buffer, json } from "node:stream/consumers";
+import type { PeerCertificate } from "node:tls";
 import { ownerPath, renewalPath } from "../../../api/endpoints.ts";
-import { failure, LockdApiError } from "../../../api/errors.ts";
+import { failure, LockdApiError, type LockdError } from "../../../api/errors.ts";
 import { connectOptions } from "../../../platform/connect-options.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { tlsOptionsOf } from "../../../security/bundle.ts";
-import { serverNameRefusal } from "../../../security/identities.ts";
+import { serverRefusal } from "../../../security/identities.ts";
 import { serverNamesIn } from "../../../security/rights-file.ts";
 import type { Endpoint } from "../../../server/endpoints/route.ts";
 import {
@@ -75,15 +76,17 @@ export class OwnerForwarder implements ServerForwarder {
   #agent: http.Agent;
   /** For each owner: true if it serves this store, false if this store is only a copy of its. */
   readonly #confirmed = new WeakMap<KnownOwner, Promise<boolean>>();
+  /** Why the certificate of the last handshake was refused. */
+  #wrongName: string | undefined;
 
   constructor(deps: ForwarderDependencies) {
     this.#deps = deps;
-    this.#agent = agentFor(deps.material);
+    this.#agent = this.#agentFor(deps.material);
   }
 
   use(material: TlsMaterial): void {
     const old = this.#agent;
-    this.#agent = agentFor(material);
+    this.#agent = this.#agentFor(material);
     old.maxFreeSockets = 0;
     for (const socket of Object.values(old.freeSockets).flat()) socket?.destroy();
   }
@@ -104,12 +107,19 @@ export class OwnerForwarder implements ServerForwarder {
       const result = mayForward ? await this.#send(exchange, owner) : "unsent";
       if (result === "relayed") return true;
       if (result === "no response") throw await this.#noResponseError(exchange, endpoint);
-      if (isFresh) throw refusal;
+      if (isFresh) throw this.#withCure(refusal);
       redirect = await this.#deps.gate.poll();
-      if (redirect?.owner === owner) throw redirect.refusal;
+      if (redirect?.owner === owner) throw this.#withCure(redirect.refusal);
       if (exchange.response.destroyed || exchange.request.socket.destroyed) clientGone();
     }
     return false;
+  }
+
+  #withCure(refusal: LockdError): LockdError {
+    if (this.#wrongName === undefined || !(refusal instanceof LockdApiError)) return refusal;
+    const cure = "check the owner's --self, or add a line `NAME server` to the --rights-file";
+    const detail = `${refusal.detail}; it cannot forward: ${this.#wrongName}; ${cure}`;
+    return failure("node_passive", detail, refusal);
   }
 
   /**
@@ -219,7 +229,10 @@ export class OwnerForwarder implements ServerForwarder {
       return http.request({ ...options, socketPath: url.pathname, path: target });
     }
     const path = url.pathname.replace(/\/$/, "") + target;
-    return (url.protocol === "https:" ? https : http).request(url, { ...options, path });
+    if (url.protocol === "http:") return http.request(url, { ...options, path });
+    // Node would check the certificate against the client's `Host`, which names the standby.
+    const servername = isIP(url.hostname.replace(/^\[|\]$/g, "")) === 0 ? url.hostname : "";
+    return https.request(url, { ...options, path, servername });
   }
 
   /** Node sends nothing of a request before its first write, so a failure here is harmless. */
@@ -233,19 +246,18 @@ export class OwnerForwarder implements ServerForwarder {
     });
     return await promise.finally(() => timer.cancel());
   }
-}
 
-function agentFor(material: TlsMaterial | undefined): http.Agent {
-  const options = { keepAlive: true, noDelay: true, timeout: idleMsMax, ...connectOptions() };
-  if (material === undefined) return new http.Agent(options);
-  // Without a rights file, any server certificate from the trusted CA is accepted.
-  const names = serverNamesIn(material.rights);
-  const checkServerIdentity = (_host: string, certificate: { readonly raw: Buffer }) => {
-    const refusal = names && serverNameRefusal(certificate, names);
-    return refusal === undefined ? undefined : new Error(refusal);
-  };
-  const checks = { rejectUnauthorized: true, checkServerIdentity };
-  return new https.Agent({ ...options, ...tlsOptionsOf(material.bundle), ...checks });
+  #agentFor(material: TlsMaterial | undefined): http.Agent {
+    const options = { keepAlive: true, noDelay: true, timeout: idleMsMax, ...connectOptions() };
+    if (material === undefined) return new http.Agent(options);
+    const names = serverNamesIn(material.rights);
+    const checkServerIdentity = (host: string, peer: PeerCertificate) => {
+      this.#wrongName = serverRefusal(host, peer, names);
+      return this.#wrongName === undefined ? undefined : new Error(this.#wrongName);
+    };
+    const checks = { rejectUnauthorized: true, checkServerIdentity };
+    return new https.Agent({ ...options, ...tlsOptionsOf(material.bundle), ...checks });
+  }
 }
 
 function sendBody(request: HttpRequest, outgoing: http.ClientRequest, over: AbortSignal): void {

@@ -1,6 +1,7 @@
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { healthOf } from "../../../api/server-health.ts";
 import type { Telemetry } from "../../../ports/telemetry.ts";
+import { foreignHost } from "../../../server/http/origin-check.ts";
 import { Query } from "../../../server/http/query-string.ts";
 import { headersTimeoutMs } from "../../../server/limits.ts";
 import { type ListenerAddress, listen } from "../../../server/listener.ts";
@@ -31,7 +32,9 @@ export async function startMetrics(options: MetricsOptions): Promise<RunningMetr
   const respond = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     request.resume();
     const [path, search = ""] = (request.url ?? "/").split("?");
-    if (path === "/healthz" || path === "/readyz") sendHealth(options, path, search, response);
+    const foreign = foreignHost(request, options.listener);
+    if (foreign !== undefined) response.writeHead(403).end(`${foreign}\n`);
+    else if (path === "/healthz" || path === "/readyz") sendHealth(options, path, search, response);
     else if (path !== "/metrics") response.writeHead(404).end();
     else {
       const wantsOpen = request.headers.accept?.includes("application/openmetrics-text") === true;
