@@ -30,7 +30,10 @@ interface Token {
  * Flags that must not be empty, because a default would select another key, target or file.
  * Commands check their other flags themselves.
  */
-const neverEmpty = /^(key|queue|server|store|context|island|config|file)$/;
+const neverEmpty = /^(key|queue|server|server-name|endpoint|store|context|island|config|file)$/;
+
+/** As `neverEmpty`, but also among a server's settings. */
+const neverEmptySetting = /^(namespace|default-namespace|bootstrap)$/;
 
 /** Arguments that hold data, and so may be empty. */
 const mayBeEmpty = /^(payload|mutation)$/;
@@ -72,7 +75,9 @@ export function normalizeArgv(words: readonly string[], grammar: Grammar): strin
       return flag?.type === "boolean" && flag.allowNo ? `--no-${name}` : [];
     }
     if (!isLast && !onlyOnce.has(name) && !isRepeatable(flag)) return [];
-    if (value.trim() === "" && neverEmpty.test(name) && grammar.hasSettings !== true) {
+    const needsValue =
+      neverEmptySetting.test(name) || (neverEmpty.test(name) && !grammar.hasSettings);
+    if (value.trim() === "" && needsValue) {
       throw isEmpty(name === "key" || name === "queue" ? `the ${name}` : `--${name}`);
     }
     return `--${name}=${value}`;

@@ -78,11 +78,16 @@ describe("every command", () => {
     }
   });
 
-  test("refuses an empty key, queue, target or file", () => {
-    const names = ["key", "queue", "server", "store", "context", "island", "file"];
+  test("refuses an empty key, queue, namespace, target or file", () => {
+    const names = ["key", "queue", "server", "store", "context", "island", "file", "namespace"];
     for (const grammar of all) {
       for (const name of names.filter((one) => one in grammar.flags)) {
         expect(() => normalizeArgv([`--${name}`, " "], grammar)).toThrow(/ is empty/);
+      }
+      for (const name of ["namespace", "default-namespace", "bootstrap"]) {
+        if (!(name in grammar.flags)) continue;
+        const ofServer = { ...grammar, hasSettings: true };
+        expect(() => normalizeArgv([`--${name}`, ""], ofServer)).toThrow(/ is empty/);
       }
       if (!("key" in grammar.args || "queue" in grammar.args)) continue;
       expect(() => normalizeArgv([""], grammar)).toThrow(/the (key|queue) is empty/);

@@ -1,6 +1,6 @@
 /** Validates the arguments of library calls before anything is sent. */
 
-import { LockdConfigError } from "../../api/errors.ts";
+import { failure, LockdConfigError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace, normalizeQueue, shown } from "../../api/names.ts";
 import { entryFor } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -15,7 +15,7 @@ interface KindCheck {
   readonly onlyWarns?: (value: unknown) => boolean;
 }
 
-/** Validates a key, queue or namespace. A blank one passes, because it may stand for a default. */
+/** Validates a key or queue. A blank one passes, because it may stand for a default. */
 function nameCheck(check: (text: string) => unknown): KindCheck {
   const is = (value: unknown): boolean => {
     if (typeof value === "string" && value.trim() !== "") check(value);
@@ -31,6 +31,13 @@ function checkKey(text: string): string {
   const rest = (): string =>
     normalizeKey(text.replace(/^[a-z0-9_-][a-z0-9._-]{0,127}\/(?!\/)/, ""));
   return orUndefined(rest) ?? normalizeKey(text);
+}
+
+/** The protocol reads a blank namespace as the default, but a program has lost its tenant's name. */
+function isNamespace(value: unknown): boolean {
+  if (typeof value !== "string") return false;
+  if (normalizeNamespace(value, "") !== "") return true;
+  throw failure("invalid_namespace", "the namespace is empty; leave it out to use the default");
 }
 
 const kindChecks = {
@@ -72,7 +79,7 @@ const kindChecks = {
   },
   key: nameCheck(checkKey),
   queue: nameCheck(normalizeQueue),
-  namespace: nameCheck((text) => normalizeNamespace(text, "")),
+  namespace: { expected: "a string", is: isNamespace },
 } satisfies Record<string, KindCheck>;
 
 export type Kind = keyof typeof kindChecks | Options;
@@ -102,7 +109,7 @@ export function checkArguments(method: string, parameters: Signature, args: unkn
     const value = args[at];
     at += 1;
     // A falsy value omits an optional argument, as in `isUrgent && { priority }`.
-    if (!value && name.endsWith("?")) continue;
+    if (!value && name.endsWith("?") && !(value === "" && kind === "namespace")) continue;
     if (typeof kind === "string" ? kindChecks[kind].is(value) : isObject(value)) {
       if (typeof kind === "string") continue;
       checkOptions(method, kind, value as Fields, { parameters, args });

@@ -21,7 +21,7 @@ import { checkRetryDelay } from "./job-failures.ts";
 const consumerOptions = {
   queue: "text",
   name: "text",
-  namespace: "text",
+  namespace: "namespace",
   withState: "flag",
   handler: "function",
   settle: "text",
