@@ -7,7 +7,7 @@ import { existsSync } from "node:fs";
 import { hostname, networkInterfaces } from "node:os";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { expandHome, expandStoreUrl } from "../../platform/files/home-directory.ts";
+import { expandHome } from "../../platform/files/home-directory.ts";
 import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { admissionOf, bundleProblems } from "../../security/inspect-bundle.ts";
@@ -21,7 +21,7 @@ import type { ConfigConflict } from "./config-conflicts.ts";
 import { selfOf } from "./ha-options.ts";
 import { listenAddressOf } from "./listener-options.ts";
 import { serveOptionsOf } from "./serve-options.ts";
-import { readSettings, type SettingValues } from "./settings.ts";
+import { readSettings, requiredStoreUrl, type SettingValues } from "./settings.ts";
 
 export interface BootstrapInput {
   readonly directory: string;
@@ -40,9 +40,8 @@ export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> 
   const { provided, env, nowMs, telemetry } = input;
   const files = filesOf(input);
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
-  // A mistyped store or address leaves no file behind.
-  const store = provided.store.text.trim();
-  if (store !== "") parseStoreUrl(expandStoreUrl(store, env));
+  // A missing or mistyped store, or a mistyped address, leaves no file behind.
+  parseStoreUrl(requiredStoreUrl(await settingsOf(files, input), env));
   if (!existsSync(files.config)) listenAddressOf(provided, true);
   const { bootstrapNode } = await import("../../server/node/bootstrap.ts");
   await bootstrapNode({
@@ -92,22 +91,16 @@ async function certifiedHosts(files: BootstrapFiles, input: BootstrapInput): Pro
   return hostsOf(["*", "localhost", "127.0.0.1", "::1", ...named]);
 }
 
-async function storeOf(
-  files: BootstrapFiles,
-  input: BootstrapInput,
-): Promise<BootstrapStore | undefined> {
+async function storeOf(files: BootstrapFiles, input: BootstrapInput): Promise<BootstrapStore> {
   const { env } = input;
   const settings = await settingsOf(files, input);
-  const store = settings.store.text.trim();
-  if (store === "") return undefined;
-  const blobs = blobSettingsOf(settings, env);
-  return { url: expandStoreUrl(store, env), label: withoutSecrets(store), blobs };
+  const label = withoutSecrets(settings.store.text.trim());
+  return { url: requiredStoreUrl(settings, env), label, blobs: blobSettingsOf(settings, env) };
 }
 
 /** A later run does not change the file, so it gets only settings that a server accepts. */
 function checkedConfigText(files: BootstrapFiles, { provided, env }: BootstrapInput): string {
   const values = {
-    store: "mem://",
     bundle: files.server,
     "denylist-path": files.denylist,
     "tc-client-bundle": files.tcClient,

@@ -37,7 +37,10 @@ async function boot(more: Partial<BootstrapInput> = {}, flags: Flags = {}) {
   const logs: Record<string, string>[] = [];
   const write = (line: string) => void logs.push(JSON.parse(line));
   const telemetry = openTelemetry({ level: "info", mode: "json", write });
-  const provided = readSettings({ flags, env: {}, config: { path: undefined, values: {} } });
+  const none = { path: undefined, values: {} };
+  const isFirst = !existsSync(at("config.yaml")) && more.env === undefined;
+  const given = isFirst ? { store: "mem://", ...flags } : flags;
+  const provided = readSettings({ flags: given, env: {}, config: none });
   const usual = { directory: at(""), config: undefined, provided, nowMs: Date.now() };
   const input = { ...usual, env: {} as NodeJS.ProcessEnv, telemetry, ...more };
   const files = await bootstrap(input);
@@ -81,11 +84,12 @@ test.each([
 test("a mistyped --self makes no certificate; the config file may name the host", async () => {
   await expect(boot({}, { self: "locks:9341" })).rejects.toThrow("self must be a URL");
   writeFileSync(at("config.yaml"), "self: https://locks:9341");
-  await boot();
+  await boot({}, { store: "mem://" });
   expect((await inspect("server.pem")).dns).toContain("locks");
 });
 
-test("a store from a flag goes into the config file; a mistyped one makes nothing", async () => {
+test("a store from a flag goes into the config file; a wrong or missing one makes nothing", async () => {
+  await expect(boot({ env: {} })).rejects.toThrow("--store is required");
   await expect(boot({}, { store: "disc:///x" })).rejects.toMatchObject({ code: "invalid_store" });
   expect(existsSync(at(""))).toBe(false);
   expect((await boot({}, { store: "disk:///srv/l" })).settings.store.text).toBe("disk:///srv/l");

@@ -76,7 +76,7 @@ export async function readSetup(input: ConnectInput): Promise<IslandSetup> {
   refuseOtherServer(found, { directory, knownName, env });
   const addresses = addressesOf(found, config);
   const { text: store, source } = found.store;
-  // `serve --bootstrap` without a store writes mem://, which would lose the island's votes.
+  // A config file may name mem://, which would lose the island's votes.
   const isDefault = store === "" || (source === "file" && !knownName && /^mem/i.test(store));
   const provided = {
     ...given,
