@@ -30,7 +30,6 @@ import {
   ownWords,
 } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
-import { NewStoreNote } from "./output/new-store-note.ts";
 import { note, noteLines, noteOnce } from "./output/output.ts";
 import { Shell } from "./shell/shell.ts";
 import { inheritedIsland } from "./shell/shell-rules.ts";
@@ -80,7 +79,7 @@ function switchesIn(env: NodeJS.ProcessEnv, defined: Interfaces.FlagInput, typed
  * Matches a flag that was passed empty and so counts as absent, which silently turns a safeguard
  * off.
  */
-const safeguards = /^--(namespace|lease|fencing-token|txn-id|if-version|dedupe-key)=\s*$/;
+const safeguards = /^--(lease|fencing-token|txn-id|if-version|dedupe-key)=\s*$/;
 
 function warnOfEmpty(words: readonly string[], defined: Interfaces.FlagInput): void {
   for (const word of words) {
@@ -167,7 +166,6 @@ export abstract class BaseCommand extends Command {
   /** The keys on the command line; none if warnings are unwanted. */
   #keysToCheck: readonly string[] = [];
   #isSilent = false;
-  #newStoreNote: NewStoreNote | undefined;
 
   /** oclif passes a loaded `Config`. `launch` passes a context, because loading one is slow. */
   constructor(argv: readonly string[], source: Config | CommandContext) {
@@ -209,7 +207,6 @@ export abstract class BaseCommand extends Command {
       } finally {
         await this.#connection?.lockd.close();
       }
-      this.#newStoreNote?.write();
     } catch (error) {
       await this.reportFailure(error);
       if (isForShell) failEvaluation(Number(process.exitCode));
@@ -222,8 +219,7 @@ export abstract class BaseCommand extends Command {
     // What follows `--` belongs to another program.
     const asJson = this.argv.find((word) => word === "--json" || word === "--") === "--json";
     process.exitCode = exitCode ?? report.exitCode;
-    if (!asJson) this.#newStoreNote?.write();
-    const json = { ...report.json, exit_code: process.exitCode, note: this.#newStoreNote?.take() };
+    const json = { ...report.json, exit_code: process.exitCode };
     if (asJson) note(printJson(json));
     else noteLines(report.text);
     const lacksSetting = /^invalid_store|^no_client_bundle|^usage --store is required/;
@@ -272,7 +268,6 @@ export abstract class BaseCommand extends Command {
     if (typed.has("retries") && !this.#isSilent) noteRetriesOfJob(id, flags);
     const retryMode = retryModeOf(id, typed);
     const isLongRunning = longRunningCommands.has(id);
-    this.#newStoreNote = new NewStoreNote(id, own.includes("--json") && !isLongRunning);
     this.input = {
       flags,
       typed,
@@ -280,7 +275,6 @@ export abstract class BaseCommand extends Command {
       commandId: id,
       usesDefaultNamespace: usesDefaultNamespace(id, defined, { flags, args: parsed.args }),
       isLongRunning,
-      onNewStore: this.#newStoreNote.onNewStore,
       retryMode,
     };
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };

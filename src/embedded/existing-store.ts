@@ -1,7 +1,5 @@
 /** A store that a maintenance task opens directly, and must not create by opening it. */
-import path from "node:path";
 import { failure } from "../api/errors.ts";
-import { stat } from "../platform/files/mount-files.ts";
 import type { EncryptionOptions } from "../ports/encryption-options.ts";
 import type { LogOptions } from "../ports/persistent-store.ts";
 
@@ -14,22 +12,13 @@ export interface StoreTarget {
 
 /** For commands that must not create the store by opening it. @throws not_found, store errors */
 export async function requireStore(store: string, log: LogOptions | undefined): Promise<void> {
-  const { storeExists } = await import("../storage/open.ts");
-  if (await storeExists(store, log)) return;
+  const { isMissing } = await import("../storage/open.ts");
   const { parseStoreUrl, storeLabel } = await import("../storage/store-url.ts");
   const url = parseStoreUrl(store);
-  // A directory that this user cannot search may hold a store; opening it reports the real cause.
-  if (url.kind === "disk" && !(await canSearch(url.directory))) return;
+  if (url.kind !== "memory" && !(await isMissing(store, log))) return;
   const problem =
     url.kind === "memory"
       ? "the store exists only in its server's memory; name that server with --server"
       : "there is no store yet; name an existing one with --store";
   throw failure("not_found", `${storeLabel(store)}: ${problem}`);
-}
-
-function canSearch(directory: string): Promise<boolean> {
-  return stat(path.join(directory, "lockd.db")).then(
-    () => true,
-    ({ code }: NodeJS.ErrnoException) => code === "ENOENT" || code === "ENOTDIR",
-  );
 }

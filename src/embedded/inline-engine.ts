@@ -59,10 +59,9 @@ export async function openInlineEngine(
   const { openStore, networkNotice, storeVanishedEvent } = code.stores;
   const { onNotice } = options;
   const notice = await networkNotice(store);
-  if (notice !== undefined && onNotice !== undefined) onNotice(notice.message, notice.isUnsafe);
-  else if (notice?.isUnsafe === true) process.emitWarning(notice.message);
   const opened = await openStore(store, {
     accessMode: "multi-process",
+    mustExist: options.mustExist,
     encryption: options.encryption,
     log: { ...options.log, catchesUp: true },
     ...(onNotice && {
@@ -71,6 +70,8 @@ export async function openInlineEngine(
     }),
   });
   try {
+    if (notice !== undefined && onNotice !== undefined) onNotice(notice.message, notice.isUnsafe);
+    else if (notice?.isUnsafe === true) process.emitWarning(notice.message);
     if (opened.log !== undefined) {
       const tokens = await import("../features/shared-log/engine/raise-tokens.ts");
       await tokens.raiseTokensAfterLoss(opened);
@@ -155,7 +156,6 @@ async function createEngine(
   const { onlyRestorable, readRestoreMark, unfinished } = code.marks;
   const { encryption } = options;
   const isNew = (await opened.get(code.stores.backendIdName).catch(() => null)) === undefined;
-  if (isNew) options.onNewStore?.(code.urls.storeLabel(store));
   const firstSteps = isNew ? [code.sweeps.firstSweepStep(clock.wallMs())] : [];
   const island = await code.stores.backendHash({
     store: opened,

@@ -19,8 +19,8 @@ export interface InlineOptions {
   readonly log?: StoreOptions["log"];
   /** Called with what the user should know, as a sentence. */
   readonly onNotice?: ((text: string, isWarning?: boolean) => void) | undefined;
-  /** Called with the store's name if it did not exist until now. */
-  readonly onNewStore?: ((label: string) => void) | undefined;
+  /** Refuses a store that does not exist, instead of creating it. */
+  readonly mustExist?: boolean | undefined;
   /** Called when this process's share of the sweep has failed, which fails no call. */
   readonly onSweepFailure?: ((error: unknown) => void) | undefined;
 }

@@ -21,7 +21,7 @@ const inspections = new KeyedMutex();
  * A directory that holds a store keeps its kind. For an empty one, the URL or the file system
  * decides.
  * @throws invalid_store; store_unusable if an interrupted conversion cannot be finished, or if the
- * directory is empty because its network mount is absent; store_unavailable if that mount hangs
+ * directory's mount is absent; store_unavailable if that mount hangs
  */
 export async function locationOf(text: string, limitMs?: number): Promise<StoreLocation> {
   const url = parseStoreUrl(text);
@@ -49,9 +49,10 @@ function inspect<T>(directory: string, step: () => Promise<T>, limitMs?: number)
 
 async function kindOf(text: string, url: DiskUrl): Promise<"sqlite" | "log"> {
   await refuseMisreadPercent(text, url.directory);
+  // Also if the directory holds a store: below an absent mount, that is a second one.
+  await checkMarkers(url.directory);
   const held = await kindHeldIn(url.directory);
   if (held !== undefined) return held;
-  await checkMarkers(url.directory);
   return (await wantsLog(url)) ? "log" : "sqlite";
 }
 
@@ -80,33 +81,23 @@ async function wantsLog({ directory, isShared }: DiskUrl): Promise<boolean> {
 }
 
 /**
- * A notice for a directory on a network file system: once when it becomes a shared log, and each
- * time while it holds a database. A new store on an unknown FUSE driver gets one too. There is none
- * if the URL has the option `shared`.
+ * A notice for a new store on a network file system, which becomes a shared log, or on an unknown
+ * FUSE driver. There is none if the URL has the option `shared`.
  */
 export async function networkNotice(text: string) {
   const url = parseStoreUrl(text);
   if (url.kind !== "disk" || url.isShared !== undefined) return undefined;
   const { directory } = url;
-  const { kindAt, whyUnreliableForSqlite } = await import("../platform/files/file-systems.ts");
+  const { kindAt } = await import("../platform/files/file-systems.ts");
   const system = await inspect(directory, () => kindAt(directory).catch(() => undefined));
   if (system?.trait !== "fuse" && system?.trait !== "network") return undefined;
-  const held = await inspect(directory, () => kindHeldIn(directory));
-  if (system.trait === "fuse" && held === undefined) {
+  if ((await inspect(directory, () => kindHeldIn(directory))) !== undefined) return undefined;
+  if (system.trait === "fuse") {
     const risk = "if its file locks do nothing, a key may be held twice";
     const message = `${directory} is on ${system.name}; ${risk}: see lockd verify store`;
     return { message, isUnsafe: true };
   }
-  if (system.trait !== "network" || held === "log") return undefined;
-  if ((await locationOf(text)).kind === "log") {
-    const made = "so it becomes a shared log, which works across machines but is slower";
-    const message = `${directory} is on ${system.name}, ${made}; see lockd verify store`;
-    return { message, isUnsafe: false };
-  }
-  const advice = "see lockd doctor, or add ?shared=0 to the URL if only this machine uses it";
-  const risk = "a key may be held twice";
-  return {
-    message: `${whyUnreliableForSqlite(directory, system)}; ${risk}: ${advice}`,
-    isUnsafe: true,
-  };
+  const made = "so it becomes a shared log, which works across machines but is slower";
+  const message = `${directory} is on ${system.name}, ${made}; see lockd verify store`;
+  return { message, isUnsafe: false };
 }

@@ -49,8 +49,6 @@ interface MarkerCheck {
   readonly holdsStore: boolean;
   /** Why the directory's store is not the one that was there. */
   readonly warning?: string;
-  /** True while the store's mount is absent. Its markers then stay as they are. */
-  readonly lacksMount?: boolean;
   /** The markers of a log that is gone. */
   readonly outdated?: readonly Marker[];
 }
@@ -67,11 +65,8 @@ export async function openMarked<T>(
   const {
     holdsStore,
     warning,
-    lacksMount,
     outdated = [],
   } = await whileResponding(directory, () => checkMarkers(directory));
-  if (warning !== undefined) warn(warning);
-  if (lacksMount === true) return await open();
   const mark = () => whileResponding(directory, () => markStore(directory, kind));
   if (holdsStore && outdated.length === 0) {
     // Before the step, which fails if a server owns the log. The caller then uses that server.
@@ -79,12 +74,13 @@ export async function openMarked<T>(
     return await open();
   }
   const opened = await open();
+  if (warning !== undefined) warn(warning);
   for (const { file } of outdated) await rm(file).catch(() => {});
   await mark().catch(() => {});
   return opened;
 }
 
-/** Changes nothing. @throws store_unusable if a shared log's network mount is absent */
+/** Changes nothing. @throws store_unusable if the store's mount is absent */
 export async function checkMarkers(directory: string): Promise<MarkerCheck> {
   // Markers first: another process may be creating the store, and marks it afterwards.
   const markers = await readMarkers(directory);
@@ -96,14 +92,9 @@ export async function checkMarkers(directory: string): Promise<MarkerCheck> {
   const risk = "has other locks, so a key may be held twice, and fencing tokens repeat";
   for (const marker of markers) {
     if (!(await isMountAbsent(marker))) continue;
-    if (marker.isNetworkLog && !hasLog) {
-      const fact = `${directory} held a shared log on a network mount, which is not mounted now`;
-      const anew = `A new store there ${risk}; to start anew on purpose, run: ${forget}`;
-      throw failure("store_unusable", `${fact}; mount it. ${anew}`);
-    }
-    const fact = `${directory} was on a mount that is absent now; unless you moved the store, this`;
-    const warning = `${fact} one ${risk}. Mount it, or to keep this one, run: ${forget}`;
-    return { holdsStore, warning, lacksMount: true };
+    const fact = `${directory} held a store on a mount that is not mounted now`;
+    const anew = `Another store there ${risk}; to use one on purpose, run: ${forget}`;
+    throw failure("store_unusable", `${fact}; mount it. ${anew}`);
   }
   if (hasLog || !markers.some(({ kind }) => kind === "log")) return { holdsStore };
   const fact = `the shared log in ${directory} is gone; unless you deleted it, check the mount`;

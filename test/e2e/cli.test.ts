@@ -157,7 +157,7 @@ describe.concurrent("usage", () => {
     [["queue", "dlq", "ls", "unused"], "no dead letters in unused"],
     [["txn", "list"], "no transactions to list"],
   ])("%j: an empty list is said on stderr, stdout stays empty", async (words, said) => {
-    const empty = ["--store", `disk://${sandbox.directory}/nothing-yet`];
+    const empty = ["--store", "mem://"];
     const where = words[0] === "context" ? [] : empty;
     const { code, stderr, stdout } = await sandbox.run([...words, ...where]);
     expect([code, stdout]).toEqual([0, ""]);

@@ -70,6 +70,7 @@ test(
 
 test("a watch ends at SIGTERM while its read hangs", slow, async (context) => {
   const { mount, start } = setUp(context);
+  await start("run", "job", "--", "true").ended;
   const watch = start("watch", "job");
   await until(async () => {
     await start("run", "job", "--", "lockd", "mutate", "/n++").ended;

@@ -19,6 +19,13 @@ async function withLeftRow(context: TestContext) {
   return { shop, settle };
 }
 
+/** The flag for another store, which `txn settle` would not create. */
+async function createdStore(shop: Shop, name: string): Promise<string[]> {
+  const store = `disk://${shop.directory}/${name}`;
+  await (await openLockd({ store })).close();
+  return ["--store", store];
+}
+
 test("a worker with --postgres forwards what a dead program has left", async (context) => {
   const { shop } = await withLeftRow(context);
   const { stdout, code } = await shop.supervise("work mails --max 1", "cat").ended;
@@ -28,7 +35,7 @@ test("a worker with --postgres forwards what a dead program has left", async (co
 
 test("txn settle leaves another store's row, and says how to redirect it", async (context) => {
   const { shop, settle } = await withLeftRow(context);
-  const newStore = ["--store", `disk://${shop.directory}/new`];
+  const newStore = await createdStore(shop, "new");
   await shop.db.query("UPDATE lockd.outbox SET claimed = now() + interval '1 h'");
   expect((await settle(...newStore)).code, "while that store has a forwarder").toBe(0);
   await shop.db.query("UPDATE lockd.outbox SET claimed = NULL, written = now() - interval '10 s'");
@@ -58,7 +65,7 @@ test("a row that a dump has restored is forwarded only after --take-over", async
   expect(await drain(copy.lockd, "mails")).toEqual(["new"]);
   expect(copy.warnings).toEqual(["client.outbox.copied_rows"]);
   await copy.shop.close();
-  await settle("--take-over", "--store", `disk://${shop.directory}/staging`);
+  await settle("--take-over", ...(await createdStore(shop, "staging")));
   const refused = await settle("--json");
   expect(refused.code).toBe(8);
   expect(JSON.parse(refused.stdout).outbox).toMatchObject({

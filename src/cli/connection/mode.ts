@@ -45,8 +45,6 @@ export interface ConnectInput {
    * configured, or (unset) never.
    */
   readonly retryMode?: "always" | "if-configured" | undefined;
-  /** Called with the name of a store that did not exist before it was opened. */
-  readonly onNewStore?: ((label: string) => void) | undefined;
   /** Presented in place of any bundle that is named or found. */
   readonly credentials?: Credentials | undefined;
   /** Adjusts the credentials before they are used, for example to trust more CAs. */

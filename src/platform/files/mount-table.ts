@@ -47,6 +47,22 @@ export function parseMacMounts(text: string): MountEntry[] {
   });
 }
 
+/** Why a mount hides what other machines write, and the option that cures it. */
+export function staleReadsOf(mount: MountEntry | undefined) {
+  const { point, type = "", options = [] } = mount ?? {};
+  const cure = (cached: string, option: string) => ({
+    reason: `the mount caches ${cached}, so reads can be stale`,
+    fix: `mount ${point} with ${option}, on every machine`,
+  });
+  // Opening a directory refreshes it, but NFS misses a change that leaves its time the same.
+  if (/^nfs4?$/.test(type) && !options.some((one) => /^lookupcache=(pos|none)/.test(one))) {
+    return cure("that a name is missing", "lookupcache=positive");
+  }
+  // SMB and 9p.
+  const isLoose = options.some((one) => /^(cache=)?(loose|fscache)$/.test(one));
+  return isLoose ? cure("files without checking them", "cache=none") : undefined;
+}
+
 /** The deepest mount above a directory, and of two at one mount point the later. */
 export function mountAbove(
   mounts: readonly MountEntry[],

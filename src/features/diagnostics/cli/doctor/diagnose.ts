@@ -53,7 +53,7 @@ import {
   storeSocket,
   unnamedOwnerFindings,
 } from "./server-findings.ts";
-import { storeFindings, vanishedFinding } from "./store-findings.ts";
+import { missingStoreFinding, storeFindings, vanishedFinding } from "./store-findings.ts";
 
 /** The most servers that one run checks. */
 const serversMax = 16;
@@ -135,6 +135,8 @@ async function targetFindings(input: ConnectInput, version: string): Promise<Fin
       if (error instanceof UsageError) throw error;
       return undefined;
     });
+    const missing = await missingStoreFinding(input, mode.storeUrl, log);
+    if (missing !== undefined) return [...findings, missing];
     if (log !== undefined) {
       const target = {
         store: mode.storeUrl,

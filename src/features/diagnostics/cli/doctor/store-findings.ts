@@ -4,6 +4,8 @@ import { accessSync, constants } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { reasonOf } from "../../../../api/usage-error.ts";
+import type { ConnectInput } from "../../../../cli/connection/mode.ts";
+import { mayCreateStore } from "../../../../cli/connection/store-creation.ts";
 import {
   type Finding,
   failFinding,
@@ -23,6 +25,7 @@ import { whileResponding } from "../../../../platform/files/mount-calls.ts";
 import { messageOf } from "../../../../platform/system-errors.ts";
 import { otherLocks, shellWord, withoutSecrets } from "../../../../platform/text.ts";
 import type { EncryptionOptions } from "../../../../ports/encryption-options.ts";
+import type { LogOptions } from "../../../../ports/persistent-store.ts";
 import type { StoreSpace } from "../../../../ports/store-space.ts";
 import type { StoreCheck } from "../../../../storage/store-checks.ts";
 import { checkKeys } from "../../../encryption/entry.ts";
@@ -103,6 +106,20 @@ export async function vanishedFinding(storeUrl: string): Promise<Finding | undef
     const isHung = (error as { code?: string }).code === "store_unavailable";
     return failFinding("store", reasonOf(error), isHung ? "bring its file server back" : fix);
   }
+}
+
+/** Undefined unless other commands refuse the store because it does not exist. */
+export async function missingStoreFinding(
+  input: ConnectInput,
+  url: string,
+  log: LogOptions | undefined,
+): Promise<Finding | undefined> {
+  if (await mayCreateStore(input, url)) return undefined;
+  // The checks that follow report any other failure.
+  if (!(await (await import("../../../../storage/open.ts")).isMissing(url, log).catch(() => false)))
+    return undefined;
+  const fix = "check its URL and its mount; lockd verify store checks the place for a new store";
+  return failFinding("store", `there is no store at ${withoutSecrets(url)}`, fix);
 }
 
 /** Checks the directory that holds a shared log, but not the log itself. */

@@ -7,6 +7,7 @@ import {
   mountAbove,
   parseMountInfo,
   readMountInfo,
+  staleReadsOf,
 } from "../../../../platform/files/mount-table.ts";
 import {
   type CheckWarning,
@@ -27,16 +28,12 @@ const asyncExport =
   "lockd cannot see whether the NFS export is async, which loses acknowledged writes in a crash " +
   "of the file server, so that fencing tokens repeat";
 
-const cachedAbsence =
-  "NFS caches that a name is missing, so reads can be stale and a sound store can be refused";
-
 /** Mount options of NFS and SMB. On SMB, `soft` is the default and is left alone. */
 const unsafeOptions = [
   ["soft", "a request that times out fails, although it may have been carried out"],
   ["softerr", "a request that times out fails, although it may have been carried out"],
   ["softreval", "cached responses are used while the file server is away"],
   ["nostrictsync", "a sync does not reach the file server's disk"],
-  ["cache=loose", "reads may miss what other machines have written"],
 ] as const;
 
 export async function directoryChecks(
@@ -81,8 +78,7 @@ async function removeProbes(own: string): Promise<undefined> {
 }
 
 /**
- * Judges the mount of a directory by the text of `/proc/self/mountinfo`. NFS remembers that a name
- * was missing; the adapter gets past that by opening the directory, unless `nocto` is set.
+ * Judges the mount of a directory by the text of `/proc/self/mountinfo`.
  * @throws StoreUnfitError
  */
 export function mountOptions(mounts: string, directory: string): string | CheckWarning {
@@ -90,16 +86,11 @@ export function mountOptions(mounts: string, directory: string): string | CheckW
   if (mount === undefined) return "not known here; NFS wants a sync export, lookupcache=positive";
   const { point, type, options } = mount;
   const isNfs = /^nfs4?$/.test(type);
-  const cachesAbsence = isNfs && !options.some((one) => /^lookupcache=(pos|none)/.test(one));
-  const mountWith = `mount ${point} with lookupcache=positive, on every machine`;
-  if (cachesAbsence && options.includes("nocto")) {
-    const text = "with nocto, NFS hides what other machines write for up to a minute";
-    throw new StoreUnfitError(text, mountWith);
-  }
+  const stale = staleReadsOf(mount);
+  if (stale !== undefined) throw new StoreUnfitError(stale.reason, stale.fix);
   const found = unsafeOptions
     .filter(([option]) => options.includes(option) && (isNfs || option !== "soft"))
     .map(([option, why]) => [`with ${option}, ${why}`, `mount ${point} without ${option}`]);
-  if (cachesAbsence) found.unshift([cachedAbsence, mountWith]);
   if (isNfs) found.push([asyncExport, "make sure that the file server exports it with sync"]);
   if (found.length === 0) return `${type}, not NFS`;
   const [warning = "", fix = ""] = [0, 1].map((at) => found.map((one) => one[at]).join("; "));

@@ -88,8 +88,10 @@ export async function openNode(url: LogUrl, options: LogStoreOptions): Promise<O
       lastLostId = lost.id;
     },
     async beforeCreate() {
+      // First, because it may refuse, and the probe makes a directory, container or table.
+      const metadata = await options.initialMetadata?.();
       await (await import("./create-once.ts")).verifyAtStart({ requests });
-      return options.initialMetadata?.();
+      return metadata;
     },
     async close() {
       await replica.close();

@@ -115,7 +115,6 @@ test("NFS is judged by the options of the directory's own mount", () => {
   });
   const smb = mountOptions("9 1 0:5 / /mnt rw - cifs //host/x rw,soft,nostrictsync", "/mnt");
   expect(smb).toMatchObject({ warning: expect.stringContaining("nostrictsync") });
-  expect(judged("hard")).toMatchObject({ fix: expect.stringMatching(/^mount \/mnt\/a b with/) });
-  expect(() => judged("nocto")).toThrow(/nocto/);
+  for (const options of ["hard", "nocto"]) expect(() => judged(options)).toThrow(/can be stale/);
   expect(judged("nocto", "/mnt/a bc")).toBe("ext4, not NFS");
 });
