@@ -3,6 +3,7 @@ import { failure } from "../api/errors.ts";
 import { whileResponding } from "../platform/files/mount-calls.ts";
 import { resolvedPath } from "../platform/files/mounts.ts";
 import { shellWord } from "../platform/text.ts";
+import { isWindows } from "../platform/windows.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 /** `?shared=0` says that one machine uses the store, which is safe. @throws store_unusable */
@@ -26,7 +27,7 @@ async function faultOf(directory: string, kind: "sqlite" | "log"): Promise<strin
     const stale = table.staleReadsOf(table.mountAbove(mounts, await resolvedPath(directory)));
     return stale && `${directory} is on ${system.name}: ${stale.reason}; ${stale.fix}`;
   }
-  const canConvert = await systems.suitsLog(directory);
-  const fix = canConvert ? systems.conversionAdvice(system) : "serve it from a local disk";
+  const canConvert = !isWindows() && (await systems.suitsLog(directory));
+  const fix = canConvert ? systems.conversionAdvice(system) : "move it to a local disk";
   return `${systems.whyUnreliableForSqlite(directory, system)}, so a key could be held twice; ${fix}`;
 }

@@ -12,7 +12,7 @@ test.each(["", " "])("every kind of call refuses the namespace %j", async (names
     () => lockd.acquire("k", { namespace }),
     () => lockd.load("k", { namespace }),
     () => lockd.withLease({ namespace, key: "k" }, () => {}),
-    () => lockd.transaction((t) => t.acquire("k", { namespace })),
+    () => lockd.transaction((t) => t.acquire({ namespace, key: "k" })),
     () => lockd.getNamespaceConfig(namespace),
     () => defineQueue(lockd, "mails", { namespace }),
     () => startConsumers(lockd, [{ queue: "mails", namespace, handler() {} }]),

@@ -87,8 +87,8 @@ describe.for([
     expect(existsSync(`${share}/new/shared-log`)).toBe(true);
   });
 
-  test("a database warns, and a server converts it only when asked", async () => {
-    expect(await noticesOf("old")).toEqual([expect.stringContaining("a key may be held twice")]);
+  test("a database is refused, and a server converts it only when asked", async () => {
+    await expect(noticesOf("old")).rejects.toThrow(/held twice.*with \?shared=1/);
     const store = `disk://${share}/old`;
     expect(await prepareLocation(store, {})).toMatchObject({ kind: "sqlite" });
     expect(await prepareLocation(`${store}?shared=1`, {})).toMatchObject({ kind: "log" });
@@ -159,11 +159,11 @@ describe("on Windows", () => {
     await expect(noticesOf("new?shared=1")).rejects.toThrow(/shared log.*native Windows/);
   });
 
-  test("a mapped network drive gets no new store, and its database a warning", async () => {
+  test("a mapped network drive gets no new store, and its database is refused", async () => {
     expect(await noticesOf("old")).toEqual([]);
     system.server = "\\\\nas";
     await expect(noticesOf("new")).rejects.toThrow(/native Windows.*a local drive/);
-    expect(await noticesOf("old")).toEqual([expect.stringContaining("on a network drive")]);
+    await expect(noticesOf("old")).rejects.toThrow(/on a network drive.*a local disk/);
   });
 });
 

@@ -35,8 +35,8 @@ export interface BootstrapOptions {
   readonly files: BootstrapFiles;
   /** The content of the config file, if that has to be created; the bundles exist by then. */
   configText(): string;
-  /** The store that the server will use. Called only before a CA is created. */
-  store(): Promise<BootstrapStore>;
+  /** The store that the server will use, if any. Called only before a CA is created. */
+  store(): Promise<BootstrapStore | undefined>;
   /** The names and addresses for the server's certificate. Called only if that is missing. */
   hosts(): Promise<readonly string[]>;
   readonly nowMs: number;
@@ -87,6 +87,7 @@ function missingFiles(files: BootstrapFiles): (keyof BootstrapFiles)[] {
 async function refuseStoreOfOtherCa(options: BootstrapOptions): Promise<void> {
   const { ca, server } = options.files;
   const store = await options.store();
+  if (store === undefined) return;
   const { signOfOtherCa } = await import("./served-engine.ts");
   const reason = await signOfOtherCa(store.url, store);
   // Another server that starts at the same time may have made both the CA and the store.
