@@ -210,7 +210,10 @@ export interface ChangeEvent {
   readonly outcome?: string | undefined;
   /** For `missed`: the number of skipped events of all kinds; undefined if unknown. */
   readonly missed?: number | undefined;
-  /** The change was found by reading the store; it may be the latest of several. */
+  /**
+   * The change was found by reading the store; it may be the latest of several. On `ready`: that
+   * reading is complete.
+   */
   readonly coalesced?: true | undefined;
 }
 

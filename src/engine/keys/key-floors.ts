@@ -63,8 +63,16 @@ function absentAbove(floors: Floors | undefined): KeyRecord {
   return { ...absentRecord, tokenFloor: floors.token, versionFloor: floors.version };
 }
 
-/** The token of a key, or the floor of a namespace; else 0. @throws StoreFailure "corrupt" */
-export function tokenIn({ name, bytes }: Pick<NamedObject, "name" | "bytes">): number {
-  if (name.startsWith(floorsPrefix)) return floorsCodec.decode(name, bytes).value.token;
-  return name.startsWith(recordPrefix) ? keyCodec.decode(name, bytes).value.fencingToken : 0;
+/**
+ * The highest token or version of a key, or of the floors of a namespace; else 0.
+ * @throws StoreFailure "corrupt"
+ */
+export function highestNumberIn({ name, bytes }: Pick<NamedObject, "name" | "bytes">): number {
+  if (name.startsWith(floorsPrefix)) {
+    const { token, version } = floorsCodec.decode(name, bytes).value;
+    return Math.max(token, version);
+  }
+  if (!name.startsWith(recordPrefix)) return 0;
+  const { fencingToken, version, staged } = keyCodec.decode(name, bytes).value;
+  return Math.max(fencingToken, staged?.version ?? version);
 }

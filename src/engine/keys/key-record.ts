@@ -95,14 +95,26 @@ export interface KeyRecord {
   readonly tokenFloor?: number | undefined;
   /** The first version is above this; see `key-floors.ts`. */
   readonly versionFloor?: number | undefined;
+  /** The versions that a restore or a loss of writes may have taken away. None is used again. */
+  readonly skipped?: { readonly after: number; readonly upTo: number } | undefined;
 }
 
 export function nextToken({ fencingToken, tokenFloor = 0 }: KeyRecord, storeFloor: number): number {
   return Math.max(fencingToken, tokenFloor, storeFloor) + 1;
 }
 
-export function nextVersion({ version, versionFloor = 0 }: KeyRecord): number {
-  return Math.max(version, versionFloor) + 1;
+export function nextVersion({ version, versionFloor = 0, skipped }: KeyRecord): number {
+  return Math.max(version, versionFloor, skipped?.upTo ?? 0) + 1;
+}
+
+/**
+ * Makes the key's versions jump above the store's floor, as its tokens do. The record keeps the
+ * jump, so it holds in whichever process commits.
+ */
+export function skippingTo(record: KeyRecord, storeFloor: number): KeyRecord {
+  if (nextVersion(record) > storeFloor) return record;
+  const after = record.staged?.version ?? Math.max(record.version, record.versionFloor ?? 0);
+  return { ...record, skipped: { after, upTo: storeFloor } };
 }
 
 /**

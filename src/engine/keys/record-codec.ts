@@ -52,6 +52,8 @@ interface Header extends AttachmentHeader {
   d?: string[];
   /** version floor, until the first commit */
   f?: number;
+  /** skipped versions: after, up to */
+  j?: [number, number];
 }
 
 function inlineBytes(state: StoredState | undefined): Uint8Array | undefined {
@@ -96,6 +98,7 @@ function headerText(record: KeyRecord, writeId: string): string {
   }
   if (lostLeases !== undefined) text += `,"d":${JSON.stringify(lostLeases)}`;
   if (record.versionFloor && record.version === 0) text += `,"f":${record.versionFloor}`;
+  if (record.skipped) text += `,"j":[${record.skipped.after},${record.skipped.upTo}]`;
   text += attachmentText(attachments, staged?.attachments);
   return `${text}}`;
 }
@@ -208,6 +211,7 @@ function recordOf(header: Header, inline: Buffer): KeyRecord {
     binding: i && { keyHash: i[0], requestHash: i[1], leaseId: i[2], untilMs: i[3] * 1000 },
     ...(header.d === undefined ? {} : { lostLeases: header.d }),
     ...(header.f === undefined ? {} : { versionFloor: header.f }),
+    ...(header.j === undefined ? {} : { skipped: { after: header.j[0], upTo: header.j[1] } }),
   };
 }
 

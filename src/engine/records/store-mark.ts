@@ -4,9 +4,9 @@
  *
  * 1. It says whether a restore has finished (`readRestoreMark`). Until then the store serves
  *    nothing but another restore (`onlyRestorable`).
- * 2. It says where fencing tokens start (`TokenFloor`). Tokens were issued after a backup too, even
- *    for keys that the backup lacks. The floor also rises in a store that has lost its newest
- *    writes (`raiseTokenFloor`).
+ * 2. It says where fencing tokens and versions start (`TokenFloor`). Both were issued after a
+ *    backup too, even for keys that the backup lacks. The floor also rises in a store that has lost
+ *    its newest writes (`raiseTokenFloor`).
  * 3. Its format keeps releases away (`raiseMarkFormat`): 0.2.0 and earlier would fold the keys of a
  *    case-sensitive namespace, and 0.3.0 and earlier would repeat the tokens of a deleted key.
  */
@@ -35,14 +35,21 @@ const versions = {
   retention: "3 (with a retention of keys, which needs lockd 0.4.0)",
 } satisfies Record<MarkFormat, unknown>;
 
-/** Tokens a key may have issued since the backup: at least this many, more for an old backup. */
 export const tokenJumpMin = 1_000_000;
-export const tokensPerSecondMax = 10_000;
+const tokensPerMsMax = 10;
+
+/**
+ * More than the tokens or versions that a key may have issued since a state of this age. It grows
+ * with every millisecond, so a store that returns to the same state twice jumps further each time.
+ */
+export function jumpAfter(ageMs: number): number {
+  return tokenJumpMin + Math.ceil(Math.max(0, ageMs) * tokensPerMsMax);
+}
 
 export interface RestoreMark {
   /** False until all records of the backup are written. */
   readonly isWhole: boolean;
-  /** Every new token of a key is above this. */
+  /** Every new token and version of a key is above this. */
   readonly tokenFloor: number;
   /** When the backup was taken, and when it was restored; 0 if there was none. */
   readonly createdAtMs: number;

@@ -246,7 +246,7 @@ describe("a store that goes back", () => {
     const { engine, store } = await restored(await backupOf(tested.engine, namespaces));
     expect(store.objects.has(lockOutName)).toBe(true);
     expect(await lock(engine, "k")).toBe(2 + tokenJumpMin + 1);
-    expect(await save(engine, "k")).toBe(3);
+    expect(await save(engine, "k")).toBe(2 + tokenJumpMin + 1);
   });
 
   test("a restore stays above a key that took over another's token after the backup", async () => {

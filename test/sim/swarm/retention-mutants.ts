@@ -2,6 +2,7 @@
 
 import { KeyFloors } from "../../../src/engine/keys/key-floors.ts";
 import { recordPrefix } from "../../../src/engine/keys/key-record.ts";
+import { KeyRepository } from "../../../src/engine/keys/key-repository.ts";
 import { KeyRetention } from "../../../src/engine/keys/key-retention.ts";
 import { Change } from "../../../src/engine/records/change.ts";
 import type { View } from "../../../src/engine/records/decision.ts";
@@ -122,6 +123,22 @@ export const retentionMutants: readonly RetentionMutant[] = [
             const mark = JSON.parse(Buffer.from(step.bytes).toString());
             const bytes = Buffer.from(JSON.stringify({ ...mark, tokenFloor: tokenJumpMin }));
             return original.call(this, { ...step, bytes });
+          },
+      ),
+  },
+  {
+    name: "versions go on after a restore",
+    bug: "only the tokens jump, so a version of the old store names another state",
+    on: ["retention", "restore"],
+    shows: "P02 versions",
+    install: () =>
+      replaced(
+        KeyRepository.prototype,
+        "put",
+        (original) =>
+          function (this: KeyRepository, view, name, before, next) {
+            const record = { ...next.record, skipped: undefined };
+            return original.call(this, view, name, before, { ...next, record });
           },
       ),
   },

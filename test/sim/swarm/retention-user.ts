@@ -48,8 +48,10 @@ export class RetentionUser implements Actor {
   readonly #highest = new Map<string, Counters>();
   /** The highest token that an engine has given to any key. */
   #highestGiven = 0;
-  /** The old store may have given out all tokens up to this one since its backup. */
+  /** The old store may have given out all tokens and versions up to this one since its backup. */
   #givenBeforeRestore = 0;
+  /** Leases that a restore has kept, because their commit was decided before the backup. */
+  readonly #restoredLeases = new Set<string | undefined>();
   #isWorking = true;
 
   constructor(deps: ActorDependencies) {
@@ -63,6 +65,7 @@ export class RetentionUser implements Actor {
       );
       if (after === undefined) this.#checkDeletion(name, before);
       else if (!isRestored) this.#checkWrite(name, before, after);
+      else if (after.lease !== undefined) this.#restoredLeases.add(after.lease.id);
     });
   }
 
@@ -138,8 +141,10 @@ export class RetentionUser implements Actor {
     if (fencingToken !== before.fencingToken && fencingToken <= tokenUsed) {
       cluster.violate("P02 tokens", `${name}: token ${fencingToken} after ${tokenUsed}`);
     }
-    if (version !== before.version && version <= highest.version) {
-      cluster.violate("P02 versions", `${name}: version ${version} after ${highest.version}`);
+    const isDecidedBefore = this.#restoredLeases.has(before.lease?.id);
+    const versionUsed = Math.max(highest.version, isDecidedBefore ? 0 : this.#givenBeforeRestore);
+    if (version !== before.version && version <= versionUsed) {
+      cluster.violate("P02 versions", `${name}: version ${version} after ${versionUsed}`);
     }
     this.#highest.set(name, { fencingToken, version: Math.max(version, highest.version) });
     this.#highestGiven = Math.max(this.#highestGiven, fencingToken);

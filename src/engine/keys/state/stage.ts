@@ -65,7 +65,9 @@ export function withStaged(
   };
   const before = record.staged ?? fresh;
   const count = before.count === undefined ? undefined : before.count + 1;
-  const staged = { ...before, count, ...changes };
+  // The versions may have jumped under this lease.
+  const version = Math.max(changes.version ?? before.version, fresh.version);
+  const staged = { ...before, count, ...changes, version };
   return { ...record, staged, updatedAtMs: floorToSecond(nowMs) };
 }
 
@@ -165,7 +167,7 @@ export function stageRemoval(
   const version = staged === undefined ? nextVersion(record) : staged.version + 1;
   const changes = { version, state: undefined, removed: true, queryHidden: undefined };
   const next = withStaged(record, claim, changes, nowMs);
-  return write(next, { removed: true, version }, stateObjects(staged?.state));
+  return write(next, { removed: true, version: next.staged.version }, stateObjects(staged?.state));
 }
 
 /** Stages the query-hidden attribute; only the version condition applies. */

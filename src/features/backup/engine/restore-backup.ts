@@ -7,17 +7,16 @@ import type { RestoreResult } from "../../../api/backups.ts";
 import { failure } from "../../../api/errors.ts";
 import { shown } from "../../../api/names.ts";
 import { keyCasePrefix } from "../../../engine/keys/key-case.ts";
-import { floorsPrefix, tokenIn } from "../../../engine/keys/key-floors.ts";
+import { floorsPrefix, highestNumberIn } from "../../../engine/keys/key-floors.ts";
 import { configCodec, configPrefix } from "../../../engine/keys/namespace-settings.ts";
 import { Records } from "../../../engine/records/records.ts";
 import {
+  jumpAfter,
   laterFormat,
   type MarkFormat,
   markSteps,
   type RestoreMark,
   readRestoreMark,
-  tokenJumpMin,
-  tokensPerSecondMax,
 } from "../../../engine/records/store-mark.ts";
 import { StoredRevocations } from "../../../engine/revocations/revoked-serials.ts";
 import { callStore, unlessDamaged } from "../../../engine/store-failure.ts";
@@ -106,7 +105,7 @@ async function writeParts(
   const { createdAtMs } = header;
   const nowMs = clock.wallMs();
   const ageMs = nowMs - createdAtMs;
-  const tokenJump = Math.max(tokenJumpMin, Math.ceil(ageMs / 1000) * tokensPerSecondMax);
+  const tokenJump = jumpAfter(ageMs);
   const committing = new Set<string>();
   // Found in the records, because the end of a backup by 0.2.0 does not list them.
   const undecided: string[] = [];
@@ -117,7 +116,7 @@ async function writeParts(
   /** Names of the last record's bodies, which follow it in the backup. */
   let bodies: readonly string[] = [];
   let format: MarkFormat = "plain";
-  let highestToken = 0;
+  let highest = 0;
   for await (const part of readCheckedParts(frames)) {
     signal?.throwIfAborted();
     if (part.kind === "end") {
@@ -126,7 +125,7 @@ async function writeParts(
       if (serials.length + clients.length > 0)
         await lists.exchange({ digest: "", serials, clients });
       // After the backup, a retention may have made any of its tokens the floor of new keys.
-      const tokenFloor = Math.max(header.tokenFloor, highestToken) + tokenJump;
+      const tokenFloor = Math.max(header.tokenFloor, highest) + tokenJump;
       await writeMark(writer, { ...mark, tokenFloor, isWhole: true }, format);
       const { sha256: _sha256, ...counts } = part.end;
       return { ...counts, undecided, createdAtMs };
@@ -152,7 +151,7 @@ async function writeParts(
     if (restored === undefined) continue;
     const { name, bytes } = restored;
     format = laterFormat(format, formatFor(restored));
-    highestToken = Math.max(highestToken, tokenIn(part));
+    highest = Math.max(highest, highestNumberIn(part));
     await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
   }
   throw new Error("a backup without an end was read to its end");

@@ -150,7 +150,7 @@ const leaseColumns: readonly Column<OverviewLease>[] = [
   { title: "TOKEN", align: "right", widthMax: 12, cell: (lease) => lease.fencingToken, spare: 2 },
   { title: "LEFT", align: "right", widthMax: 8, cell: ({ remainingMs }) => spanText(remainingMs) },
   { title: "WAIT", align: "right", widthMax: 6, cell: ({ waiters }) => waiters ?? "?", spare: 1 },
-  { title: "VER", align: "right", widthMax: 9, cell: ({ version }) => version, spare: 3 },
+  { title: "VER", align: "right", widthMax: 12, cell: ({ version }) => version, spare: 3 },
   { title: "", widthMax: 6, cell: ({ staged }) => (staged ? "staged" : ""), spare: 4 },
 ];
 

@@ -11,12 +11,10 @@ import {
   StreamEnded,
 } from "../../../client/retry/retry.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
+import { KnownStates } from "./known-states.ts";
 
 /** Milliseconds before a stream of changes is opened again. */
 const followPauseMs = doublingPauses(100, 5_000);
-
-/** Keys whose last reported version is remembered; beyond that, duplicates are possible. */
-const followedVersionsMax = 100_000;
 
 interface FollowOptions {
   readonly clock: ClientClock;
@@ -29,7 +27,7 @@ interface FollowOptions {
 
 /**
  * Follows changes until the signal aborts: resumes a broken stream where it broke, and reports no
- * version of a key twice. With a key or a prefix, no commit is lost however often it breaks.
+ * state of a key twice. With a key or a prefix, no commit is lost however often it breaks.
  * Rejects when the first stream cannot be opened, or on an error that is not transient.
  */
 export function followChanges(
@@ -38,20 +36,27 @@ export function followChanges(
   options: FollowOptions,
 ): AsyncGenerator<ChangeEvent> {
   const { signal, clock, correlationId, onInterruption } = options;
-  const isNew = duplicateFilter();
+  const known =
+    (request.key ?? request.prefix) === undefined ? undefined : new KnownStates(request);
+  // The watch has to know all states, to tell which ones have changed during a break.
+  const fromVersion = known ? 0 : request.fromVersion;
   let { after } = request;
   let wasOpen = false;
   /** Interruptions since a stream was last ready. */
   let interruptions = 0;
   async function* followOnce(): AsyncGenerator<ChangeEvent> {
     signal.throwIfAborted();
-    const stream = await observation.changes({ ...request, after }, { signal, correlationId });
+    const stream = await observation.changes(
+      { ...request, after, fromVersion },
+      { signal, correlationId },
+    );
+    known?.beginReading();
     wasOpen = true;
     try {
       for await (const event of stream) {
         after = event.id;
         if (event.kind === "ready") interruptions = 0;
-        if (isNew(event)) yield event;
+        yield* known?.news(event) ?? [event];
       }
     } finally {
       await stream.close();
@@ -68,18 +73,4 @@ export function followChanges(
   };
   const endsQuietly = () => signal.aborted;
   return retryStream(followOnce, { clock, signal, policy, endless: true, endsQuietly });
-}
-
-/** Filters out versions that were already reported before a reconnect. */
-function duplicateFilter(): (event: ChangeEvent) => boolean {
-  const versions = new Map<string, number>();
-  return ({ kind, namespace, key, version }) => {
-    const isVersion = kind === "state_committed" || kind === "state_removed";
-    if (!isVersion || version === undefined) return true;
-    const name = `${namespace}/${key}`;
-    const known = versions.get(name);
-    if (known !== undefined && known >= version) return false;
-    if (known !== undefined || versions.size < followedVersionsMax) versions.set(name, version);
-    return true;
-  };
 }

@@ -29,9 +29,9 @@ export interface ObservationApi {
   overview(request?: OverviewRequest, options?: Call): Promise<Overview>;
   /**
    * Streams events from now on, after the event `after`, or from `fromVersion` on. A broken stream
-   * resumes on any available server, and no version of a key is reported twice. With `key` or
-   * `prefix`, no commit is missed either. The stream ends without an error when the signal aborts,
-   * on `break`, and when the client closes.
+   * resumes on any available server. With `key` or `prefix`, it then reports each state that has
+   * changed, also by a restore, and no other. The stream ends without an error when the signal
+   * aborts, on `break`, and when the client closes.
    *
    * @example for await (const { kind, key } of client.observation.events({ prefix: "jobs/" })) ...
    * @throws LockdApiError or LockdTransportError if the first stream cannot be opened

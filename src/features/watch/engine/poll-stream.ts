@@ -62,6 +62,7 @@ export class PollStream {
     const { clock, filter, ended } = this.#deps;
     const subscription = this.#subscribe();
     try {
+      if (filter.after !== undefined && !filter.followsStates) yield this.#mark("missed");
       for (; ; this.#notified = new AbortController()) {
         const startedMs = clock.monotonicMs();
         for await (const change of this.#poll()) {
@@ -69,7 +70,9 @@ export class PollStream {
           subscription?.found();
           yield { id: scanEventId, ...change };
         }
-        if (!this.#begun) yield { id: scanEventId, kind: "ready", atUnixMs: clock.wallMs() };
+        if (ended()) return;
+        const sentStates = this.#fromVersion !== undefined;
+        if (!this.#begun) yield { ...this.#mark("ready"), ...(sentStates && { coalesced: true }) };
         this.#begun = true;
         if (ended()) return;
         await this.#pause((clock.monotonicMs() - startedMs) * this.#pauseShare);
@@ -78,6 +81,16 @@ export class PollStream {
     } finally {
       subscription?.close();
     }
+  }
+
+  #mark(kind: "ready" | "missed"): ChangeEvent {
+    return { id: scanEventId, kind, atUnixMs: this.#deps.clock.wallMs() };
+  }
+
+  /** The first poll sends the states above this version; undefined if it sends none. */
+  get #fromVersion(): number | undefined {
+    const { fromVersion, after, followsStates } = this.#deps.filter;
+    return fromVersion ?? (followsStates && after !== undefined ? 0 : undefined);
   }
 
   #subscribe(): Subscription | undefined {
@@ -126,7 +139,7 @@ export class PollStream {
   }
 
   #compare(name: string, found: KeySnapshot): readonly ChangeDraft[] {
-    const { clock, filter } = this.#deps;
+    const { clock } = this.#deps;
     const nowMs = clock.wallMs();
     const earlier = this.#earlier.get(name) ?? absentSnapshot;
     this.#earlier.delete(name);
@@ -138,8 +151,7 @@ export class PollStream {
     const now = isOver ? { ...found, lease: undefined } : found;
     this.#remember(name, now);
     if (!this.#begun) {
-      const seenVersion = filter.fromVersion ?? (filter.after === undefined ? undefined : 0);
-      if (seenVersion === undefined || now.version <= seenVersion) return [];
+      if (now.version <= (this.#fromVersion ?? Number.POSITIVE_INFINITY)) return [];
       return [coalesced(stateChange(subject, absentSnapshot, now))];
     }
     if (!isOver || lease.id !== before.lease?.id) {

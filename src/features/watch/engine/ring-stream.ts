@@ -119,14 +119,13 @@ export class RingStream {
     if (resumed !== undefined) this.#position = resumed;
     else if (after !== undefined && after !== scanEventId) yield this.#missed(undefined);
     if (resumed === undefined && (after ?? fromVersion) !== undefined) yield* this.#scan();
-    yield this.#ready();
+    else yield this.#ready();
     while (!ended()) {
       const passed = ring.tail - this.#position;
       if (passed > 0) {
         this.#position = ring.tail;
         yield this.#missed(passed);
         yield* this.#scan();
-        yield this.#ready();
       } else if (this.#position === ring.head) {
         await ring.next();
       } else {
@@ -140,10 +139,10 @@ export class RingStream {
     }
   }
 
-  /** Scans the store for states that may not have been sent. Leaves the ring position alone. */
+  /** Sends the states that the store has, and then `ready`. Leaves the ring position alone. */
   async *#scan(): AsyncGenerator<ChangeEvent> {
     const { clock, filter, ended } = this.#deps;
-    if (!filter.followsStates) return;
+    if (!filter.followsStates) return yield this.#ready();
     for await (const page of filteredRecords(this.#deps, filter)) {
       for (const { name, record } of page) {
         if (ended()) return;
@@ -154,6 +153,7 @@ export class RingStream {
         yield { id: scanEventId, ...change, coalesced: true };
       }
     }
+    yield { ...this.#ready(), coalesced: true };
   }
 
   /** False when this version or a newer one was sent; remembers it otherwise. */

@@ -186,6 +186,38 @@ describe("after a dump is restored", () => {
     expect(await running.token()).toBeGreaterThan(token + 1);
   });
 
+  test.for(["a program", "a server"])(
+    "the versions jump, and a watch of %s goes on",
+    async (who, context) => {
+      const database = await freshDatabase(context);
+      const client =
+        who === "a server" ? await serverOn(database.url) : program(database.url).client;
+      const save = (key: string) =>
+        client.withLease(key, (lease) => lease.save(lease.fencingToken), long);
+      await save("k");
+      const restore = await dump(database);
+      await save("k");
+      await save("k-later");
+      const versions: Record<string, number | undefined> = {};
+      const over = new AbortController();
+      const watch = async () => {
+        const request = { prefix: "k", fromVersion: 0 };
+        for await (const event of client.observation.events(request, { signal: over.signal })) {
+          if (event.kind.startsWith("state_")) versions[event.key ?? ""] = event.version;
+        }
+      };
+      const watching = watch();
+      await until(() => expect(versions).toEqual({ k: 2, "k-later": 1 }));
+      await restore();
+      await tokenOf(client, "other");
+      await until(() => expect(versions).toEqual({ k: 1, "k-later": 0 }));
+      await save("k");
+      await until(() => expect(versions.k).toBeGreaterThan(raised));
+      over.abort();
+      await watching;
+    },
+  );
+
   test("the second raise is higher although the machines' clocks differ", async (context) => {
     const database = await freshDatabase(context);
     const url = parseStoreUrl(database.url) as LogUrl;
