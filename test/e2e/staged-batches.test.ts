@@ -49,6 +49,7 @@ const noRoute = expect.stringMatching(/^404 /);
 const sourceIds = {
   "this checkout": { http: ["once", "once"], webSocket: ["once", "once"] },
   "0.7.0": { http: ["once", "once"], webSocket: ["once", "once"] },
+  "0.8.0": { http: ["once", "once"], webSocket: ["once", "once"] },
   "0.6.0": { http: ["once", "once"], webSocket: ["once", "once"] },
   "0.5.0": { http: ["once", "once"], webSocket: ["once", "once"] },
   "0.4.0": { http: ["once", "once"], webSocket: ["once", "once"] },

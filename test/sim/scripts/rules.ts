@@ -66,6 +66,7 @@ export const brokenInRelease = {
   "0.5.0": brokenIn050,
   "0.6.0": ["childQuiet", "outerLock", "noStorageKey"],
   "0.7.0": ["namesFreedLock", "runNamesStaged"],
+  "0.8.0": [],
 } satisfies Record<string, readonly Rule[]>;
 
 export type ComparedRelease = keyof typeof brokenInRelease;
