@@ -228,7 +228,8 @@ function overWebSocket(
   if (webSocket.isFull) return overWebSocket(webSocket.further(), outgoing, limits, caller);
   const startedMs = limits.clock.monotonicMs();
   if (places?.stage === "must-wait") webSocket.skipCooldown();
-  const need = outgoing.form?.streams === true ? "stream" : "call";
+  if (outgoing.needsPings) webSocket.endCooldown();
+  const need = outgoing.form?.streams === true || outgoing.needsPings ? "lasting" : "call";
   const isBurst = places?.window.isBusy === true;
   return webSocket.open(isBurst ? "burst" : need, limits).then((refusal) => {
     if (refusal) return unsentFault(refusal);

@@ -183,6 +183,15 @@ export class OutgoingCall {
     return Number(this.#request.waitSeconds) || Infinity;
   }
 
+  /**
+   * True for a wait that `limitPoll` cannot bound: a subscription, and a wait for a key that would
+   * lose its place if it were sent again. Only a WebSocket shows that its client is frozen.
+   */
+  get needsPings(): boolean {
+    if (this.waitsFor === "lease") return this.awaitedKey === undefined;
+    return this.waitsFor === "messages" && this.form?.streams === true;
+  }
+
   get isLong(): boolean {
     return this.#entry.timeout === "long";
   }
@@ -195,9 +204,14 @@ export class OutgoingCall {
     return this.#details.mayReopen;
   }
 
-  /** HTTP has no pings, so only the end of a poll for messages shows that its connection works. */
+  /**
+   * HTTP has no pings. Only the end of a poll shows the client that its connection works, and only
+   * the next poll shows the server that its client is not frozen.
+   */
   limitPoll(): void {
-    if (this.waitsFor !== "messages" || this.pollSeconds <= cautiousSecondsMax) return;
+    const mayRepeat = this.waitsFor === "messages" || this.awaitedKey !== undefined;
+    const seconds = Number(this.#request.blockSeconds) || this.pollSeconds;
+    if (!mayRepeat || seconds <= cautiousSecondsMax) return;
     this.setWait(cautiousSecondsMax);
     this.isPollLimited = true;
   }

@@ -51,6 +51,8 @@ export class WebSocketTransport {
   #lifetime: Promise<void> | undefined;
   #cooldownEndsMs = -Infinity;
   #skippedMs = -Infinity;
+  /** When the last two connections ended that had opened, the later one first. */
+  #endsMs: readonly [number, number] = [-Infinity, -Infinity];
   #further: WebSocketTransport | undefined;
   #isClosed = false;
 
@@ -83,11 +85,23 @@ export class WebSocketTransport {
   }
 
   /**
+   * For a call that would stay on HTTP long after a restart of the server. Two connections that
+   * end in quick succession point to a proxy that cuts them, so the cooldown then holds.
+   */
+  endCooldown(): void {
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    if (nowMs - this.#endsMs[1] >= cooldownMs.lost) this.#cooldownEndsMs = -Infinity;
+  }
+
+  /**
    * Opens a connection if that is worth trying, and waits a short time for it.
-   * A stream and a burst need no announcement.
+   * A lasting call, such as a stream, and a burst need no announcement.
    * @returns a TLS refusal, which HTTP need not run into again
    */
-  async open(need: "call" | "stream" | "burst", limits: AttemptLimits): Promise<Error | undefined> {
+  async open(
+    need: "call" | "lasting" | "burst",
+    limits: AttemptLimits,
+  ): Promise<Error | undefined> {
     const nowMs = this.#dependencies.clock.monotonicMs();
     const isWorthTrying = (this.isAnnounced || need !== "call") && nowMs >= this.#cooldownEndsMs;
     if (isWorthTrying && !this.#isClosed) this.#lifetime ??= this.#run(nowMs);
@@ -141,7 +155,9 @@ export class WebSocketTransport {
     const reason = (await this.#connection?.ended) ?? "lost";
     this.#connection = undefined;
     this.#lifetime = undefined;
-    this.#cooldownEndsMs = this.#dependencies.clock.monotonicMs() + cooldownMs[reason];
+    const endMs = this.#dependencies.clock.monotonicMs();
+    if (failure === undefined) this.#endsMs = [endMs, this.#endsMs[0]];
+    this.#cooldownEndsMs = endMs + cooldownMs[reason];
   }
 
   /** Resolves as the connection's `opened`. */

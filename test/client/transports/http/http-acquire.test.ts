@@ -43,7 +43,7 @@ describe("acquire", () => {
         key: "orders/1",
         owner: "w1",
         ttl_seconds: 30,
-        block_seconds: 0,
+        block_seconds: 20,
         txn_id: leaseResponse.txn_id,
       },
     ]);
@@ -137,7 +137,7 @@ describe("acquire", () => {
     abort.abort(reason);
     expect(await running).toBe(reason);
     await server.requests[0]?.closed;
-    expect(bodies(server)).toMatchObject([{ block_seconds: 0 }]);
+    expect(bodies(server)).toMatchObject([{ block_seconds: 20 }]);
   });
 
   it("an abort during the pause between two requests does the same", async () => {

@@ -17,20 +17,22 @@ export class Front {
   /** What clients have sent since the last request, as Latin-1. */
   sentOverWebSocket = "";
   readonly #wires: (readonly [client: Socket, server: Socket])[] = [];
+  readonly #pairs: (readonly [client: Socket, server: Socket])[] = [];
 
-  static async before(target: string): Promise<Front> {
+  /** With `socketPath`, it listens there, and has no `url`. */
+  static async before(target: string, socketPath?: string): Promise<Front> {
     const front = new Front();
-    const sockets: Socket[] = [];
     const listener = createServer((client) => {
       const server = connect(Number(new URL(target).port), "127.0.0.1");
-      sockets.push(client, server);
+      front.#pairs.push([client, server]);
       front.#join(client, server);
-    }).listen(0, "127.0.0.1");
+    }).listen(socketPath === undefined ? { port: 0, host: "127.0.0.1" } : { path: socketPath });
     await once(listener, "listening");
     onTestFinished(() => {
       listener.close();
-      for (const socket of sockets) socket.destroy();
+      for (const socket of front.#pairs.flat()) socket.destroy();
     });
+    if (socketPath !== undefined) return front;
     front.url = `http://127.0.0.1:${(listener.address() as AddressInfo).port}`;
     return front;
   }
@@ -47,6 +49,15 @@ export class Front {
     for (const [client, server] of this.#wires) server.unpipe(client);
     return () => {
       for (const [client, server] of this.#wires) server.pipe(client);
+    };
+  }
+
+  /** The client reads from none of its connections until the returned function is called. */
+  freeze(): () => void {
+    const pairs = [...this.#pairs];
+    for (const [client, server] of pairs) server.unpipe(client);
+    return () => {
+      for (const [client, server] of pairs) server.pipe(client);
     };
   }
 
