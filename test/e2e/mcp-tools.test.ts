@@ -25,7 +25,7 @@ describe.each(transports)("%s", (transport) => {
     const holder = `"[^"]*-${ada.child.pid} in lockd-e2e-\\w+: migration" since \\d{4}-\\S+Z`;
     expect(await bob.refused("lock", { name: "db", why: "tests" })).toMatch(RegExp(holder));
     expect(await script()).toMatchObject({ code: 5, stderr: expect.stringContaining("migration") });
-    expect(await ada.ok("lock", { name: "db", why: "again" })).toContain("already");
+    expect(await ada.ok("lock", { name: "db", why: "migration" })).toContain("already");
     expect(await bob.refused("unlock", { name: "db" })).toContain('You hold no lock "db"');
 
     const waiting = bob.ok("lock", { name: "db", why: "tests", wait_seconds: 300 });

@@ -28,6 +28,8 @@ export interface Holding {
   readonly id: string;
   /** Such as `the lock "db"`. */
   readonly label: string;
+  /** The reason given for a lock. Nothing else tells apart the subagents that share a client. */
+  readonly why?: string;
   readonly message?: QueueMessage;
   /** True once its lease may have ended, because it could not be renewed in time. */
   isOverdue(): boolean;

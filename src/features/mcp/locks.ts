@@ -22,7 +22,12 @@ export async function lock(agent: Agent, name: string, why: string, waitMs: numb
 async function take(agent: Agent, name: string, why: string, waitMs: number): Promise<string> {
   const { lockd, holdings, ttlMs, signal } = agent;
   const own = await ownLock(agent, name);
-  if (own !== undefined) return `You hold ${own.label} already.`;
+  if (own?.why === why) return `You hold ${own.label} already.`;
+  if (own !== undefined) {
+    const held = `${own.label} is held in your session for ${quoted(own.why ?? "")}`;
+    const advice = "Unless you took it yourself, do not use or unlock it, and try again later";
+    throw new Refusal(`Refused: ${held}. ${advice}.\n${quotingNote}`);
+  }
   holdings.requireRoom();
   // Every command that names the holder of a key then shows the reason too.
   const options = {
@@ -43,6 +48,7 @@ async function take(agent: Agent, name: string, why: string, waitMs: number): Pr
   const holding: Holding = {
     id: lease.leaseId,
     label: labelOf(lease.key),
+    why,
     isOverdue: () => lease.signal.aborted,
     renew: (call) => lease.keepAlive(call),
     giveBack: () => lease.close(),

@@ -85,13 +85,14 @@ export const tools: Readonly<Record<string, Tool>> = {
   ),
   lock: tool(
     "Takes a shared resource, such as test-db, for you alone, until you unlock it or your " +
-      "session ends. Others see why. Do not lock a name and then run a script that takes the " +
-      "same name with `lockd run`: the script would wait for you.",
+      "session ends. Others see why; a second call with another why is refused. Do not lock a " +
+      "name and then run a script that takes the same name with `lockd run`: the script would " +
+      "wait for you.",
     sets,
     { name, why: name, wait_seconds: wait },
     (agent, input) => lock(agent, input.name, input.why, input.wait_seconds * 1_000),
   ),
-  unlock: tool("Releases a lock that you hold.", sets, { name }, unlock),
+  unlock: tool("Releases a lock that you took yourself.", sets, { name }, unlock),
   read_note: tool("Reads the latest entries of a shared note.", reads, { name }, readNote),
   write_note: tool("Appends an entry to a shared note.", adds, { name, text }, writeNote),
   add_task: tool("Adds a task to the queue that all agents share.", adds, { text }, addTask),

@@ -146,3 +146,34 @@ test("a finish that ran out of time does not end the task that it has named as h
   await after(30_000);
   expect(holdings.find(id)).toBeDefined();
 });
+
+test("a second lock is a repeat with the same reason, and is refused with another", async () => {
+  const { lockd, call } = await setUp();
+  await call("lock", db);
+  const refusal = /^Refused: the lock "db" is held in your session for "tests"/;
+  expect(await call("lock", { name: "db", why: "fixtures" })).toMatch(refusal);
+  expect(await call("lock", { name: "DB", why: "fixtures", wait_seconds: 5 })).toMatch(refusal);
+  expect(await call("lock", { name: "db" })).toMatch(/^Change the arguments. why/);
+  expect(await call("lock", db)).toMatch(/^You hold the lock "db" already/);
+  expect(await lockd.describe("db")).toMatchObject({ owner: "ada: tests" });
+  await call("unlock", { name: "db" });
+  expect(await call("lock", { name: "db", why: "fixtures" })).toContain("fencing token 2");
+});
+
+test.for(["db", "DB"])("of two calls that wait for db and %s, one gets it", async (name) => {
+  const { call, lockAsBob } = await setUp();
+  const lease = await lockAsBob("db");
+  const first = call("lock", { ...db, wait_seconds: 5 });
+  const second = call("lock", { name, why: "fixtures", wait_seconds: 5 });
+  await after(1_000);
+  await lease.release();
+  expect(await after(5_000, first)).toMatch(/^You hold the lock "db", with/);
+  expect(await after(0, second)).toMatch(/^(Refused|Another call)/);
+});
+
+test("of two calls at once for one task, one gets it", async () => {
+  const { call } = await setUp();
+  await call("add_task", { text: "x" });
+  const texts = await Promise.all([call("take_task"), call("take_task")]);
+  expect(texts.filter((text) => text.startsWith("You hold the task"))).toHaveLength(1);
+});
