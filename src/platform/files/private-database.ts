@@ -24,6 +24,16 @@ import { inherit } from "./inherited-access.ts";
 import { codeOf } from "./sqlite-failure.ts";
 
 /**
+ * Opens a connection whose syncs empty the drive's cache, which macOS does only on request. Even
+ * one that only reads needs that, because closing it may checkpoint and delete the WAL.
+ */
+export function openSynced(file: string, options: Database.Options): Database.Database {
+  const db = new Database(file, options);
+  db.pragma("fullfsync = ON");
+  return db;
+}
+
+/**
  * Opens a database for reading and writing. A new file is private unless its directory says
  * otherwise, and SQLite's side files get its owner and mode. @throws file system and SQLite errors
  */
@@ -32,7 +42,7 @@ export function openPrivate(
   options: { readonly timeout: number },
 ): Database.Database {
   const isLeftToSqlite = !isThere(file) && !makeEmpty(file);
-  const db = new Database(file, options);
+  const db = openSynced(file, options);
   if (isLeftToSqlite) chmodSync(file, 0o600);
   return db;
 }

@@ -4,10 +4,11 @@
  */
 import { randomUUID } from "node:crypto";
 import path from "node:path";
-import Database from "better-sqlite3";
+import type Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { writeNewFile } from "../../platform/files/inherited-access.ts";
 import { exists, rename, rm } from "../../platform/files/mount-files.ts";
+import { openSynced } from "../../platform/files/private-database.ts";
 import { syncDirectory } from "../../platform/files/replace-file.ts";
 import { codeOf, retryWhileBusy, storeFailureOf } from "../../platform/files/sqlite-failure.ts";
 import { convertingDirectoryOf, logDirectoryOf } from "./directory-layout.ts";
@@ -59,7 +60,7 @@ export async function finishConversion(directory: string): Promise<void> {
 function readSuccessor(file: string): string | undefined {
   let db: Database.Database | undefined;
   try {
-    db = new Database(file, { fileMustExist: true, timeout: 0 });
+    db = openSynced(file, { fileMustExist: true, timeout: 0 });
     return successorIn(db);
   } catch (error) {
     if (codeOf(error).startsWith("SQLITE_BUSY")) throw storeFailureOf(error, file);

@@ -9,6 +9,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { freeBytesMin, hasFreeSpace, requireFreeSpace } from "../../platform/files/file-systems.ts";
 import {
   openPrivate,
+  openSynced,
   refuseReadOnly,
   sameFileCheck,
 } from "../../platform/files/private-database.ts";
@@ -226,7 +227,7 @@ export class RowsConnection {
     let db: Database.Database | undefined;
     try {
       if (locksExclusively === true) {
-        db = new Database(path, { fileMustExist: true, timeout: 0 });
+        db = openSynced(path, { fileMustExist: true, timeout: 0 });
         db.pragma("locking_mode = EXCLUSIVE");
         return prepared(db);
       }

@@ -36,7 +36,7 @@ export interface JournalFiles {
   makeDirectory(directory: string): Promise<boolean>;
   /** An empty file; what is written is durable after `sync`. */
   create(file: string): Promise<JournalFile>;
-  /** An existing file; what is written is durable when `write` resolves (O_DSYNC). */
+  /** An existing file; what is written is durable when `write` resolves. */
   openSynced(file: string): Promise<JournalFile>;
   names(directory: string): Promise<string[]>;
   /** Replaces what has the new name; durable after `syncDirectory`. */
@@ -58,9 +58,17 @@ export const systemFiles: JournalFiles = {
     return systemFile(handle);
   },
   async openSynced(file) {
-    return systemFile(
-      await open(file, constants.O_RDWR | constants.O_DSYNC | constants.O_NOFOLLOW),
-    );
+    const flags = constants.O_RDWR | constants.O_NOFOLLOW;
+    if (process.platform !== "darwin")
+      return systemFile(await open(file, flags | constants.O_DSYNC));
+    // There, O_DSYNC leaves the data in the drive's cache. Node's sync empties it (F_FULLFSYNC).
+    const opened = systemFile(await open(file, flags));
+    const write: JournalFile["write"] = async (bytes, from, at) => {
+      const written = await opened.write(bytes, from, at);
+      await opened.sync();
+      return written;
+    };
+    return { ...opened, write };
   },
   names: (directory) => readdir(directory),
   rename,
@@ -172,7 +180,7 @@ export class SegmentFile {
     return this.#at > this.#segmentBytes / 2;
   }
 
-  /** Writes and syncs one frame (the file is opened O_DSYNC: one trip through the thread pool). */
+  /** Writes and syncs one frame (with O_DSYNC, in one trip through the thread pool). */
   async append(frame: Uint8Array): Promise<void> {
     for (;;) {
       try {
