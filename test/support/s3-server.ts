@@ -202,7 +202,7 @@ export class S3Server {
         const mustBeFree = headers["if-none-match"] === "*" && !this.ignoresConditions;
         if (mustBeFree && this.objects.has(key)) return { status: 412, code: "PreconditionFailed" };
         this.objects.set(key, { bytes: body, written: this.nowMs() });
-        return { status: 200 };
+        return { status: 200, headers: { etag: etagOf(body) } };
       }
       case "get":
         return this.#object(key, headers.range);
@@ -233,7 +233,7 @@ export class S3Server {
     const found = this.objects.get(key);
     if (found === undefined) return { status: 404, code: "NoSuchKey" };
     const { bytes, written } = found;
-    const headers = { "last-modified": new Date(written).toUTCString() };
+    const headers = { "last-modified": new Date(written).toUTCString(), etag: etagOf(bytes) };
     if (range === undefined) return { status: 200, headers, body: bytes };
     const [from = 0, to = 0] = range.slice("bytes=".length).split("-").map(Number);
     if (from >= bytes.length) return { status: 416, code: "InvalidRange" };
@@ -255,6 +255,8 @@ export class S3Server {
     return { status: 200, body: `<ListBucketResult>${entries.join("")}${end}</ListBucketResult>` };
   }
 }
+
+const etagOf = (bytes: Buffer): string => `"${createHash("md5").update(bytes).digest("hex")}"`;
 
 function verbOf(method: string | undefined, query: URLSearchParams): S3Verb {
   if (method === "PUT") return "create";

@@ -15,10 +15,11 @@ import {
   type BlobBody,
   type BlobPage,
   type Blobs,
-  type ByteRange,
   type Created,
   type Got,
+  sizeIfComplete,
   sizeOfBody,
+  wholeRange,
 } from "./blobs.ts";
 import { BucketAgents, proxyFor } from "./bucket-agents.ts";
 import {
@@ -138,15 +139,15 @@ class AzureBlobs implements Blobs {
     }
   }
 
-  async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
+  async get(name: string, range = wholeRange, signal?: AbortSignal): Promise<Got> {
     const blob = this.#container.getBlobClient(this.#prefix + name);
     const read = async (progress: RequestProgress): Promise<Got> => {
       const options = { abortSignal: progress.signal, maxRetryRequests: 0 };
-      const result = await blob.download(range?.from, range?.length, options);
+      const result = await blob.download(range.from, range.length, options);
       const { contentRange, readableStreamBody } = result;
       const bytes = await progress.download(readableStreamBody as AsyncIterable<Buffer>);
-      const size = range === undefined ? bytes.length : Number(contentRange?.split("/")[1]);
-      if (Number.isNaN(size)) throw new NoResponseError("the response ignores the range");
+      const size = sizeIfComplete(bytes, range, contentRange);
+      if (size === undefined) throw new NoResponseError("the response is not the blob, or cut off");
       const written = timeOf(result.createdOn, result.lastModified);
       return { at: timeOf(result.date), blob: { bytes, size, written } };
     };
@@ -156,10 +157,13 @@ class AzureBlobs implements Blobs {
   list(prefix: string, next?: string, signal?: AbortSignal, after?: string): Promise<BlobPage> {
     const start = !next && after ? { startFrom: this.#prefix + after } : {};
     const read = async ({ signal: abortSignal }: RequestProgress): Promise<BlobPage> => {
+      const options = { prefix: this.#prefix + prefix, ...start, abortSignal };
       const pages = this.#container
-        .listBlobsFlat({ prefix: this.#prefix + prefix, ...start, abortSignal })
+        .listBlobsFlat({ ...options, responseFormat: "Xml" })
         .byPage({ maxPageSize: 1000, ...(next === undefined ? {} : { continuationToken: next }) });
-      for await (const { date, segment, continuationToken } of pages) {
+      for await (const { date, segment, continuationToken, _response } of pages) {
+        // The SDK takes any other text for an empty listing.
+        if (!/<\/EnumerationResults>\s*$/.test(_response.bodyAsText)) break;
         // An account with a hierarchical namespace also lists its folders, as empty blobs.
         const blobs = segment.blobItems
           .filter(({ properties }) => properties.contentLength !== 0)

@@ -160,6 +160,19 @@ export interface Blobs {
   close(): Promise<void>;
 }
 
+/**
+ * Adapters ask for a whole object as this range, because the response then states the object's
+ * size. A `Content-Length` says only how much a gateway has passed on.
+ */
+export const wholeRange: ByteRange = { from: 0, length: 2 ** 40 };
+
+/** The object's size by a `Content-Range`; undefined unless `bytes` are all that `range` covers. */
+export function sizeIfComplete(bytes: Buffer, range: ByteRange, contentRange = "") {
+  const [, from, size] = /^bytes (\d+)-\d+\/(\d+)$/.exec(contentRange)?.map(Number) ?? [];
+  if (from !== range.from || size === undefined) return undefined;
+  return bytes.length === Math.min(range.length, size - from) ? size : undefined;
+}
+
 export function sizeOfBody(body: BlobBody): number {
   return body instanceof Uint8Array ? body.length : body.size;
 }

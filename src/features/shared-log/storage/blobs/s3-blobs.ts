@@ -14,10 +14,11 @@ import {
   type BlobBody,
   type BlobPage,
   type Blobs,
-  type ByteRange,
   type Created,
   type Got,
+  sizeIfComplete,
   sizeOfBody,
+  wholeRange,
 } from "./blobs.ts";
 import {
   NoResponseError,
@@ -116,26 +117,24 @@ export class S3Blobs implements Blobs {
     }
   }
 
-  async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
-    const Range = range && `bytes=${range.from}-${range.from + range.length - 1}`;
+  async get(name: string, range = wholeRange, signal?: AbortSignal): Promise<Got> {
+    const Range = `bytes=${range.from}-${range.from + range.length - 1}`;
     const command = () => new sdk.GetObjectCommand({ ...this.#object(name), Range });
     const response = await this.#request({ verb: "get", command, expected: isAbsent, signal });
     const { status, headers, body } = response;
     const at = this.#time(headers.date, "Date header");
     if (status >= 300) return { at, blob: undefined };
     const written = this.#time(headers["last-modified"], "Last-Modified header");
-    if (status !== 206) {
-      // A service may ignore the range.
-      const bytes = range ? body.subarray(range.from, range.from + range.length) : body;
+    const size = sizeIfComplete(body, range, headers["content-range"]);
+    if (size !== undefined) return { at, blob: { bytes: body, size, written } };
+    // A service may ignore the range. Then only its ETag shows that the body is the whole object.
+    const tag = Buffer.from(headers.etag?.replaceAll('"', "") ?? "", "hex").toString("base64");
+    if (status === 200 && tag === (await checksumOf(body, signal)).ContentMD5) {
+      const bytes = body.subarray(range.from, range.from + range.length);
       return { at, blob: { bytes, size: body.length, written } };
     }
-    const [, from, to, size] =
-      /^bytes (\d+)-(\d+)\/(\d+)$/.exec(headers["content-range"] ?? "") ?? [];
-    if (Number(from) !== range?.from) throw this.#malformed("the range that was asked for");
-    if (body.length === Number(to) + 1 - range.from) {
-      return { at, blob: { bytes: body, size: Number(size), written } };
-    }
-    throw new StoreFailure("unavailable", `${this.label}: the response was cut off`);
+    const why = "the response is not the object, or is cut off";
+    throw new StoreFailure("unavailable", `${this.label}: ${why}`);
   }
 
   async list(
@@ -346,17 +345,21 @@ export class S3Blobs implements Blobs {
   }
 }
 
-/** S3 may send the status 200 before it knows the outcome, and an error or nothing after it. */
+/**
+ * S3 may send the status 200 before it knows the outcome, and an error or nothing after it. A
+ * gateway may send it without having asked S3, so an empty body alone confirms nothing.
+ */
 function isComplete(
-  { headers, body }: S3Response,
+  { status, headers, body }: S3Response,
   { verb, root }: { verb: S3Verb; root?: string },
 ) {
+  if (verb === "get") return headers["last-modified"] !== undefined;
   const end = body.subarray(Math.max(0, body.lastIndexOf("<")));
   if (root) return new RegExp(`^<(/${root}\\s*|${root}\\b[^>]*/)>\\s*$`).test(end.toString());
-  if (verb !== "get") return body.toString().trim() === "";
-  // A user's file may look like an error, but is stored with another type.
-  const isError = /xml/.test(headers["content-type"] ?? "") && end.includes("</Error>");
-  return headers["last-modified"] !== undefined && !isError;
+  if (body.toString().trim() !== "") return false;
+  if (verb !== "create") return status === 204 || "x-amz-request-id" in headers;
+  // MinIO's refusal, which is XML, has the ETag of the object that is in the way.
+  return "etag" in headers && !/xml/.test(headers["content-type"] ?? "");
 }
 
 /** Object Lock demands a checksum, and every service knows MD5. Node.js in FIPS mode does not. */

@@ -53,11 +53,9 @@ export function explainError(
   const failed = (why: string) => ({ kind: "failed", why: `${why} (${summary})` }) as const;
   const transient = { kind: "unavailable", why: summary } as const;
   const sse = location.encryption.ServerSideEncryption;
-  if (status < 300 && (verb === "create" || !/<html/i.test(response.body.toString()))) {
-    return {
-      ...transient,
-      why: `the response has the status ${status}, but holds an error or is cut off`,
-    };
+  if (status < 300) {
+    const what = `holds an error, is cut off, or shows that ${location.endpoint} is not S3`;
+    return { ...transient, why: `the response has the status ${status}, but ${what}` };
   }
   if (status === 507 || /Quota|StorageFull/.test(code)) {
     return { kind: "full", why: `the bucket has no space left (${summary})` };

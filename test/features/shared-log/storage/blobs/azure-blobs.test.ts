@@ -9,6 +9,7 @@ import { azureAccess } from "../../../../../src/features/shared-log/storage/blob
 import type { BlobSettings } from "../../../../../src/ports/blob-settings.ts";
 import { type AzureUrl, parseStoreUrl } from "../../../../../src/storage/store-url.ts";
 import { describeBlobs } from "../../../../conformance/blob-suite.ts";
+import { describeGateway } from "../../../../conformance/gateway-suite.ts";
 import { Sandbox } from "../../../../e2e/sandbox.ts";
 import { azureContainer } from "../../../../support/azure-container.ts";
 import { blobsAt } from "../../../../support/test-blobs.ts";
@@ -24,6 +25,11 @@ describeBlobs("azure:// on Azurite, with a token", async (context) => {
   const { url, client, token } = await azureContainer(context);
   await client.create();
   return blobsAt(`${url}&sas=${token("rwdl")}`, { env: {} });
+});
+
+describeGateway("azure:// on Azurite", async (context) => {
+  const { url, keyEnv } = await azureContainer(context);
+  return { url, env: keyEnv };
 });
 
 describe("credentials", () => {
@@ -148,7 +154,7 @@ describe("on a server that misbehaves", () => {
       sockets.add(socket);
       const headers = { "last-modified": new Date().toUTCString(), etag: "1", "content-length": 1 };
       if (method === "PUT") response.writeHead(201).end();
-      else response.writeHead(200, headers).end("x");
+      else response.writeHead(206, { ...headers, "content-range": "bytes 0-0/1" }).end("x");
     });
     for (const name of ["log/1", "log/2"]) {
       expect(await blobs.create(name, body)).toMatchObject({ made: true });

@@ -1,4 +1,5 @@
 /** The S3 adapter when things go wrong. What always has to hold is in the blob suite. */
+import { hash } from "node:crypto";
 import dns from "node:dns";
 import { once } from "node:events";
 import { createServer } from "node:https";
@@ -87,6 +88,16 @@ describe("transient faults", () => {
     s3.before = () => ({ status: 200, body });
     await expect(blobs.list("log/")).rejects.toMatchObject({ kind: "unavailable" });
     await expect(blobs.expiringRules(["log/"])).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
+  it("takes an object from a service that ignores ranges, if its ETag fits", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    const etag = `"${hash("md5", "whole")}"`;
+    const headers = { "last-modified": new Date().toUTCString(), etag };
+    s3.before = () => ({ status: 200, headers, body: "whole" });
+    expect(await textAt(blobs, "log/1")).toBe("whole");
+    const { blob } = await blobs.get("log/1", { from: 1, length: 2 });
+    expect(blob).toMatchObject({ bytes: Buffer.from("ho"), size: 5 });
   });
 
   it("tells an error from an object that looks like one", async (context) => {
