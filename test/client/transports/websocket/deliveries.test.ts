@@ -162,7 +162,7 @@ describe("a consumer that leaves", () => {
     await put(2);
     expect(await engine.dequeue(ask)).toMatchObject([{ attempts: 1, payloadBytes: 2 }]);
     await put(3);
-    await until(() => clock.advance(100).then(() => front.paths.length === 1));
+    await until(() => clock.advance(100).then(() => front.upgrades === 2));
     expect(await seen(await second)).toEqual([3, 1]);
   });
 });
