@@ -519,7 +519,7 @@ describe("a call that waits in the client", () => {
     const first = aborts.map(({ signal }) => failureOf(client.acquire("k", { ...long, signal })));
     await until(async () => (await engine.status({ key: "k" })).waiters === 2 * places);
     const brief = failureOf(client.acquire("k", { ...long, waitMs: 4_000 }));
-    void failureOf(client.acquire("k", { ...long, waitMs: 60_000 }));
+    void failureOf(client.acquire("k", { ...long, waitMs: 15_000 }));
     await until(
       () => clock.scheduled === 2 * places + 2 && acquire.mock.calls.length === 3 * places + 2,
     );
@@ -527,7 +527,7 @@ describe("a call that waits in the client", () => {
     expect(await brief).toMatchObject({ code: "acquire_timeout" });
     for (const abort of aborts) abort.abort();
     await Promise.all(first);
-    await until(() => acquire.mock.calls.some(([{ blockSeconds }]) => blockSeconds === 56));
+    await until(() => acquire.mock.calls.some(([{ blockSeconds }]) => blockSeconds === 11));
   });
 
   test("is still sent when the client closes, unless the time for that runs out", async () => {
