@@ -12,7 +12,7 @@ interface Recipe {
 /** The recipes that need no server, with what they must print. Others have tests of their own. */
 const recipes: readonly Recipe[] = [
   { page: "guides/concepts.md", output: /"status": "paid"/ },
-  { page: "guides/connecting.md", output: /default\/orders {2}FREE[\s\S]*lockd-e2e-\w+\/store/ },
+  { page: "guides/connecting.md", output: /commands use.*lockd-e2e-\w+\/store/ },
   { page: "guides/run.md", output: /^one at a time\nthree keys\n$/ },
   { page: "guides/state.md", output: /"count": 1/ },
   {

@@ -8,6 +8,8 @@ import { sandboxWithDatabase } from "./postgres-sandbox.ts";
 test("a store moves into PostgreSQL and out again, without its password", async (context) => {
   const { database, sandbox, run } = await sandboxWithDatabase(context);
   const store = ["--store", database.url];
+  expect(await run(8, ["queue", "ls", ...store])).toContain("there is no store at");
+  expect(await database.query("SELECT 1 FROM pg_namespace WHERE nspname = 'lockd'")).toEqual([]);
   await run(0, ["enqueue", "q", "-d", "x".repeat(20_000)]);
   await run(0, ["backup", "in.backup"]);
   await run(0, ["restore", "in.backup", ...store]);
