@@ -23,6 +23,7 @@ export const slowFiles = [
   "test/cli/auth/revoke.test.ts",
   "test/client/transports/bursts.test.ts",
   "test/docs/openapi-required.test.ts",
+  "test/security/planted-secrets.test.ts",
   "test/server/audit-log.test.ts",
   "test/features/islands/server/enrolment/client-renewal.test.ts",
   "test/features/islands/server/enrolment/expired-island.test.ts",

@@ -1,4 +1,5 @@
 import { type ErrorCode, errorEntry, errorRegistry } from "./error-registry.ts";
+import { isSecret } from "./secrets.ts";
 
 /** Details that any lockd error may carry besides its code and message. */
 export interface LockdErrorDetails {
@@ -183,6 +184,13 @@ export class LockdTimeoutError extends LockdError {
 /** An option or argument is invalid; no request was made. */
 export class LockdConfigError extends LockdError {
   override readonly name = "LockdConfigError";
+}
+
+/** Errors quote paths and addresses, so a secret is refused as one. @throws invalid_option */
+export function refuseSecret(value: string, expected = "the path of a file"): void {
+  if (!isSecret(value)) return;
+  const problem = `a secret, such as the content of a bundle, was given in place of ${expected}`;
+  throw new LockdConfigError("invalid_option", problem);
 }
 
 /** `load` was called on a key without state. */

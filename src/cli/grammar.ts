@@ -8,6 +8,7 @@ import type { Interfaces } from "@oclif/core";
 import { LockdError } from "../api/errors.ts";
 import { nearest } from "../api/nearest.ts";
 import { UsageError } from "../api/usage-error.ts";
+import { shownWords } from "../platform/text.ts";
 import { parseSwitch } from "../platform/values.ts";
 import { ownWords } from "./output/eval-output.ts";
 
@@ -223,6 +224,7 @@ function missingArguments({ message, args = [] }: OclifParseError): string | und
 /** Rephrases oclif's messages in lockd's style. */
 function rephrase(line: string): string {
   return line
+    .replace(/(?<=^(?:Unexpected argument|Nonexistent flag)s?: ).*/s, shownWords)
     .replace(/^Missing required flag (\S+)$/, "--$1 is required")
     .replace(/^Nonexistent flag: /, "unknown flag ")
     .replace(/^Nonexistent flags: /, "unknown flags ")

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import { UsageError } from "../api/usage-error.ts";
 import { homeDirectory } from "../platform/files/home-directory.ts";
-import { withoutSecrets } from "../platform/text.ts";
+import { shownWords, withoutSecrets } from "../platform/text.ts";
 import { undecodedWords } from "../runner/process/raw-bytes.ts";
 import { keepIgnoring } from "../runner/process/signals.ts";
 import { loadConfig, serverValue } from "./connection/config-file.ts";
@@ -143,7 +143,9 @@ async function helpOrSuggest(program: Program, words: readonly string[]): Promis
   const hint = near === undefined ? "" : `; did you mean "${meant}"?`;
   const [first = ""] = typed;
   const topicHelp = ids.some((id) => id.startsWith(`${first}:`)) ? `${first} --help` : "--help";
-  throw new UsageError(`there is no command "${typed.join(" ")}"${hint} (see lockd ${topicHelp})`);
+  throw new UsageError(
+    `there is no command "${shownWords(typed.join(" "))}"${hint} (see lockd ${topicHelp})`,
+  );
 }
 
 interface ArrangedWords {
@@ -229,7 +231,9 @@ function splitLeading(
     if (!word.startsWith("-") || word === "--" || word === "-") break;
     const length = lengthOf(word, leadingFlags);
     if (length === undefined && !helpWords.has(word) && word !== "--version") {
-      throw new UsageError(`unknown flag ${word} in front of the command (see lockd --help)`);
+      throw new UsageError(
+        `unknown flag ${shownWords(word)} in front of the command (see lockd --help)`,
+      );
     }
     at += length ?? 1;
   }

@@ -3,6 +3,7 @@
 import { controlCharacters } from "../api/control-characters.ts";
 import { LockdApiError, LockdError } from "../api/errors.ts";
 import { neverUnix } from "../api/exact-seconds.ts";
+import { withoutKeys } from "../api/secrets.ts";
 import { isPostgresUrl, shownPostgresUrl } from "./postgres-url.ts";
 import { messageOf } from "./system-errors.ts";
 
@@ -30,10 +31,10 @@ export function spanText(ms: number): string {
   return minutes > 0 ? `${minutes}m ${two(seconds)}s` : `${seconds}s`;
 }
 
-/** Masks tokens, and the credentials of URLs and flags, in a text that may quote user input. */
+/** Masks keys, tokens, and the credentials of URLs and flags, in a text that may quote user input. */
 export function withoutSecrets(text: string): string {
   return (
-    text
+    withoutKeys(text)
       // PostgreSQL's user is no secret, and its password may contain any character.
       .replace(/\bpostgres(?:ql)?:\/\/\S*/gi, (url) =>
         shownPostgresUrl(url) === url ? url : url.replace(/^(\w+:\/\/[^:]*:).*@/, "$1***@"),
@@ -44,12 +45,15 @@ export function withoutSecrets(text: string): string {
       .replace(/\b(?:s3|aws|azure):\/\/[^\s?]*/gi, (url) => url.replace(/^(\w+:\/\/).*@/, "$1***@"))
       .replace(/(?<!postgres|postgresql)(:\/\/)[^/@\s,]*@/gi, "$1***@")
       .replace(/([?&]sas=)[^\s"']*?(?=&endpoint=|[\s"']|$)/gi, "$1***")
-      .replace(/((?:\b|%26|%3F)sig(?:=|%3D))[^\s&"']+/gi, "$1***")
-      .replace(/((?:^|[?&\s"'])(?:ssl)?password=)(?:'[^']*'|[^\s&]+)/gi, "$1***")
       .replace(/(--azure-(?:key|sas-token)=)\S+/g, "$1***")
-      // The token of an invitation. No name of a bucket or a database is this long.
-      .replace(/(:\d+\/)[isc][0-9a-v]{63,}/gi, "$1***")
   );
+}
+
+/** Stray words of a command line. A variable without quotes can split a secret into such words. */
+export function shownWords(words: string): string {
+  const shown = words.replace(/(--[\w-]+)=[^\s,]*$/, "$1");
+  const isPlain = shown.split(/,? /).every((word) => /^(?!---)[\w./:-]{0,32}$/.test(word));
+  return isPlain ? shown : "*** (not shown; name a file by its path, and put variables in quotes)";
 }
 
 /** A store URL without its SAS token or password; it works where the environment has one. */

@@ -1,7 +1,7 @@
 /** Finds and reads bundle files. The readers throw `invalid_bundle`. */
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
-import { LockdConfigError } from "../api/errors.ts";
+import { LockdConfigError, refuseSecret } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { homeDirectory } from "../platform/files/home-directory.ts";
 import {
@@ -28,6 +28,7 @@ const caElsewhere =
 
 /** The absolute path, with a leading `~`, `$VAR` and `${VAR}` expanded. @throws invalid_bundle */
 export function expandPath(text: string, env: NodeJS.ProcessEnv): string {
+  refuseSecret(text);
   const expanded = text
     .replace(/^~(?=\/|$)/, () => {
       const home = homeDirectory(env, text.slice(1) || undefined);

@@ -9,6 +9,8 @@ export const denylistLabel = "LOCKD DENYLIST";
 /** Marks the block of an intermediate CA that is presented, but not trusted for that reason. */
 export const chainHeaders = { Use: "chain" } as const;
 
+const noBlocks = "it is empty, or it is not a PEM file";
+
 interface BundleSource {
   /** The file's path, or another name for the bundle in messages. */
   readonly source: string;
@@ -120,7 +122,7 @@ type PemContents = ReturnType<typeof contentsOf>;
 
 function contentsOf(content: string | Uint8Array, source: string) {
   const blocks = parsePem(content, source);
-  if (blocks.length === 0) throw invalidBundle(source, "it is not a PEM file");
+  if (blocks.length === 0) throw invalidBundle(source, noBlocks);
   const keys = blocks
     .filter(({ label }) => label.endsWith("PRIVATE KEY"))
     .map((block) => {
@@ -188,6 +190,7 @@ function storageKeysOf({ blocks, source }: PemContents, cas: readonly X509Certif
 
 /** The certificate that a file is about: its leaf, else its CA. @throws invalid_bundle */
 export function mainCertificate(blocks: readonly PemBlock[], file: string): X509Certificate {
+  if (blocks.length === 0) throw invalidBundle(file, noBlocks);
   const certificates = certificatesIn(blocks, file);
   const main = certificates.find(({ ca }) => !ca) ?? certificates[0];
   if (main === undefined) throw invalidBundle(file, "it has no certificate in PEM format");

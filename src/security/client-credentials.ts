@@ -4,6 +4,7 @@ import path from "node:path";
 import type { BundleOptions, CertificateOptions, Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
+import { isSecret } from "../api/secrets.ts";
 import {
   type ClientBundle,
   issuerAmong,
@@ -101,7 +102,12 @@ export function loadBundle(pathOrPem: string | Uint8Array): Credentials {
 
 /** Text of several lines is never taken for a path: an error would print it, key and all. */
 function isPath(provided: unknown): provided is string {
-  return typeof provided === "string" && !/\n|-----/.test(provided) && provided.length < 1_024;
+  return (
+    typeof provided === "string" &&
+    !/\n|-----/.test(provided) &&
+    !isSecret(provided) &&
+    provided.length < 1_024
+  );
 }
 
 /** The bundle that the options of the library name, not yet read. @throws LockdConfigError */

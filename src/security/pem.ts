@@ -10,6 +10,8 @@ export interface PemBlock {
 
 const base64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/;
 
+const beginInBase64 = btoa("-----BEGI");
+
 /** `source` is the file's path, or another name for the bundle in messages. */
 export function invalidBundle(source: string, problem: string, cause?: unknown): LockdConfigError {
   return new LockdConfigError("invalid_bundle", `${source}: ${problem}`, { cause });
@@ -26,9 +28,15 @@ export function parsePem(content: string | Uint8Array, source: string): PemBlock
   for (const line of textOf(content, source).split(/\r\n?|\n/)) {
     const text = line.trim();
     if (open === undefined) {
-      const label = /^-----BEGIN ([ -~]*?)-----$/.exec(text)?.[1];
+      // Errors quote the label, so it must not reach into the block's content.
+      const label = /^-----BEGIN ((?:(?!--)[ -~])*)-----$/.exec(text)?.[1];
       if (label !== undefined) open = { label, headers: {}, text: "" };
-      else if (text.startsWith("-----END ")) {
+      else if (/^["']?-----BEGIN .*-----END /.test(text)) {
+        const fate = text.includes("\\n") ? "written as \\n" : "lost; put its variable in quotes";
+        throw invalidBundle(source, `its line breaks are ${fate}`);
+      } else if (text.startsWith(beginInBase64)) {
+        throw invalidBundle(source, "it is a PEM file in base64; decode it");
+      } else if (text.startsWith("-----END ")) {
         throw invalidBundle(source, "one of its blocks lacks its BEGIN line");
       }
     } else if (text === `-----END ${open.label}-----`) {

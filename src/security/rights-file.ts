@@ -9,6 +9,7 @@
 import { readFileSync } from "node:fs";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
+import { withoutKeys } from "../api/secrets.ts";
 import { reasonOf } from "../api/usage-error.ts";
 import { readText } from "../platform/bytes/text-encoding.ts";
 import { altNamesOf, rolesOf } from "./certificate.ts";
@@ -82,7 +83,7 @@ export function reloadedRights(before: RightsTable, isAutomatic: boolean) {
 }
 
 function entryIn(line: string, number: number): RightsTable["entries"] {
-  const wrong = (problem: string) => new Error(`line ${number}: ${problem}`);
+  const wrong = (problem: string) => new Error(`line ${number}: ${withoutKeys(problem)}`);
   const [, first, rest = ""] = /^\s*("(?:[^"\\]|\\.)*"|[^\s#]\S*)(.*)$/s.exec(line) ?? [];
   if (first === undefined) return [];
   const name = first.startsWith('"') ? orUndefined((): string => JSON.parse(first)) : first;

@@ -2,7 +2,7 @@
 import { readdirSync } from "node:fs";
 import path from "node:path";
 import type { Credentials } from "../../api/credentials.ts";
-import { LockdError } from "../../api/errors.ts";
+import { LockdError, refuseSecret } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { expandHome, knownConfigDirectory } from "../../platform/files/home-directory.ts";
@@ -89,6 +89,7 @@ function configuredBundle(config: LoadedConfig, key: string, env: NodeJS.Process
   const text = firstGiven(clientValue(config, key));
   if (text === undefined) return undefined;
   const directory = /^[~$]/.test(text) ? "" : path.dirname(config.path ?? "");
+  refuseSecret(text);
   const file = expandPath(path.isAbsolute(text) ? text : path.join(directory, text), env);
   return { file, source: `client.${key}` };
 }

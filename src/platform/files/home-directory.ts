@@ -3,6 +3,7 @@ import { accessSync, constants, existsSync, readFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
+import { refuseSecret } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 
@@ -75,6 +76,7 @@ const homeWord = /^(~|\$HOME|\$\{HOME\})(?=[/?]|$)/;
  * @throws UsageError when the user has no home directory, and for `~user` or another variable
  */
 export function expandHome(text: string, env: NodeJS.ProcessEnv): string {
+  refuseSecret(text);
   const [word] = /^(~[\w.-]+|\$\w+|\$\{\w+\})(?=\/)/.exec(text) ?? [];
   // A directory that is literally named `~user` or `$VAR` may already hold data, and stays in use.
   if (word !== undefined && existsSync(word)) return text;

@@ -1,5 +1,5 @@
 /** Parses the addresses of servers. */
-import { LockdConfigError } from "../../../api/errors.ts";
+import { LockdConfigError, refuseSecret } from "../../../api/errors.ts";
 import { connectOptions } from "../../../platform/connect-options.ts";
 
 /** Port of an endpoint that names none. */
@@ -34,7 +34,17 @@ export function parseEndpoints(
   raw: string | readonly string[],
   options: EndpointOptions = {},
 ): Endpoint[] {
-  const texts = (typeof raw === "string" ? [raw] : raw)
+  const lists = typeof raw === "string" ? [raw] : raw;
+  // The errors below quote an endpoint, and a comma or slash in a password would hide its login.
+  for (const list of lists) {
+    if (/^(?!\s*unix:)[^:]*(:\/\/[^:]*)?:(?!\/\/).*@/is.test(list)) {
+      throw invalid(
+        "an endpoint must not carry a user or a password; a store is named with --store",
+      );
+    }
+    refuseSecret(list, "an endpoint");
+  }
+  const texts = lists
     .flatMap((list) => list.split(","))
     .map((text) => text.trim())
     .filter((text) => text !== "");

@@ -13,7 +13,6 @@ import {
   inputAt,
   selectMode,
 } from "../../../cli/connection/mode.ts";
-import { withoutSecrets } from "../../../platform/text.ts";
 import { readBundleFile } from "../../../security/bundle-file.ts";
 import { alsoTrusting, credentialsIn } from "../../../security/client-credentials.ts";
 import { readTrustDirectory } from "../../../security/trust-directory.ts";
@@ -30,7 +29,8 @@ export interface ClusterServerFlags {
 export function endpointInput(text: string, flag: string): string {
   const endpoint = normalEndpoint(text);
   if (endpoint !== undefined) return endpoint;
-  throw new UsageError(`${flag} "${withoutSecrets(text)}" must be ${endpointRule}`);
+  // The text is not quoted: a list may have been split at a comma of a password.
+  throw new UsageError(`${flag} must be ${endpointRule}`);
 }
 
 /**

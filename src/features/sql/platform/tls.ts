@@ -4,6 +4,7 @@ import { isIP } from "node:net";
 import path from "node:path";
 import tls, { type ConnectionOptions, type SecureVersion } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
+import { refuseSecret } from "../../../api/errors.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { UsageError, unreadableFile } from "../../../api/usage-error.ts";
 import type { Options } from "../../../platform/postgres-options.ts";
@@ -98,6 +99,7 @@ function systemCas(): string[] | undefined {
 }
 
 function read(name: string, file: string): Buffer {
+  refuseSecret(file, `the path in ${name}`);
   try {
     return readFileSync(file);
   } catch (error) {

@@ -112,7 +112,7 @@ async function checkedWitness(setup: IslandSetup, text: string): Promise<string>
   const { witnessUrl } = await import("../../storage/open-witness.ts");
   try {
     if (!text.includes("://")) {
-      const meant = `disk://${pathToFileURL(text).pathname}`;
+      const meant = `disk://${pathToFileURL(withoutSecrets(text)).pathname}`;
       throw new Error(`it must be a URL; for a directory, write ${shellWord(meant)}`);
     }
     const url = witnessUrl(expandStoreUrl(text, input.env), options.blobs);

@@ -1,6 +1,7 @@
 /** Finds the endpoint and the credentials of an Azure container. Loads no SDK and sends nothing. */
 import path from "node:path";
 import { failure } from "../../../../api/errors.ts";
+import { isSecret } from "../../../../api/secrets.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import type { AzureUrl } from "../../../../storage/store-url.ts";
 
@@ -72,8 +73,7 @@ export function azureAccess(
     return { access: { ...location, source: "entra_id", origin: "Entra ID" }, secret: "" };
   }
   if (/file$/i.test(chosen.origin)) {
-    if (/sig(=|%3D)/i.test(chosen.value))
-      throw refuse(`${chosen.origin} holds a token, not a path`);
+    if (isSecret(chosen.value)) throw refuse(`${chosen.origin} holds a token, not a path`);
     const file = path.resolve(chosen.value);
     const origin = `the file ${file}`;
     return { access: { ...location, source: "sas_token", origin, file }, secret: "" };
