@@ -13,6 +13,7 @@ const uuid = /\b[0-9a-f]{8}-[0-9a-f]{4}-[47][0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}
 const xid = /\b[0-9a-v]{19}[0g]\b/g;
 /** A store's hash comes from its original path, and each session has a different home. */
 const storeHash = /(?<="backend_hash": ?")[0-9a-f]{64}/g;
+const payloadFileHash = /(?<=lockd-queue-)[0-9a-f]{32}/g;
 const isoTime = /\b20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
 const clockTime = /\b\d\d:\d\d:\d\d(\.\d{3})?(?=Z|\b)/g;
 /** Seconds or milliseconds since 1970, this decade and the next. */
@@ -74,5 +75,6 @@ export function normalised(text: string, home: string): string {
 export function withNumberedIds(text: string): string {
   const named = numbered(text, uuid, (n) => `019ab0c0-0000-7000-8000-${padded(n, 12)}`);
   const stored = numbered(named, storeHash, (n) => padded(n, 64));
-  return numbered(stored, xid, (n) => `d4c0000000000000${padded(n, 3)}0`);
+  const filed = numbered(stored, payloadFileHash, (n) => padded(n, 32));
+  return numbered(filed, xid, (n) => `d4c0000000000000${padded(n, 3)}0`);
 }

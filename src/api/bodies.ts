@@ -1,5 +1,8 @@
 /** The bytes of a state, payload or attachment, in one piece or as a stream. */
 
+/** Limit of a mutate's body if json-max is higher: it is parsed as one string. */
+export const mutateBodyBytesMax = 256 * 1024 * 1024;
+
 /** Input bytes. A stream is read once. */
 export type BodyIn = Uint8Array | AsyncIterable<Uint8Array>;
 
@@ -25,13 +28,16 @@ export function isReplayable(body: BodyIn): body is Uint8Array | ReplayableBody 
 }
 
 /** The chunks of a body, whether it came in one piece or as a stream. */
-export async function* chunksOf(body: BodyOut): AsyncGenerator<Uint8Array> {
+export async function* chunksOf(body: BodyIn): AsyncGenerator<Uint8Array> {
   if (!(body instanceof Uint8Array)) yield* body;
   else if (body.length > 0) yield body;
 }
 
 /** The first `bytesMax` bytes of a body, which is closed; the rest is never read. */
-export async function beginningOfBody(body: BodyOut, bytesMax: number): Promise<Buffer> {
+export async function beginningOfBody(
+  body: BodyOut | ReplayableBody,
+  bytesMax: number,
+): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of chunksOf(body)) {
@@ -39,6 +45,6 @@ export async function beginningOfBody(body: BodyOut, bytesMax: number): Promise<
     bytes += chunk.length;
     if (bytes >= bytesMax) break;
   }
-  if (!(body instanceof Uint8Array)) await body.close();
+  if ("close" in body) await body.close();
   return Buffer.concat(chunks);
 }

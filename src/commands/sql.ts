@@ -1,16 +1,22 @@
 import { JsonText } from "../api/json-text.ts";
-import { emptyInput, UsageError } from "../api/usage-error.ts";
+import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, requiredArg } from "../cli/flags.ts";
 import { parseFailure } from "../cli/grammar.ts";
-import { commandInput } from "../cli/input/input.ts";
-import { fileText } from "../cli/input/input-text.ts";
+import { commandInput, nonEmpty } from "../cli/input/input.ts";
+import { limitedText } from "../cli/input/input-text.ts";
 import { ownWords } from "../cli/output/eval-output.ts";
 import { jsonText, writeOut } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
 import { sqlStatement } from "../features/sql/cli/sql-statement.ts";
+import { limitSize, readAll } from "../platform/bytes/chunks.ts";
 import { describeFailure } from "../platform/text.ts";
-import { sendSql, supervisorSocket } from "../runner/sql/sql-socket.ts";
+import {
+  requestBytesMax,
+  requestTooLarge,
+  sendSql,
+  supervisorSocket,
+} from "../runner/sql/sql-socket.ts";
 
 export default class Sql extends BaseCommand {
   static override summary = "Run an SQL statement in the transaction of lockd run or lockd work";
@@ -55,11 +61,15 @@ export default class Sql extends BaseCommand {
     const { flags } = await this.parse(Sql, this.argv.slice(0, end));
     supervisorSocket(process.env);
     const parameters = this.argv.slice(end).map((word) => (word === flags.null ? null : word));
+    let left = requestBytesMax;
     for (const file of flags["param-file"] ?? []) {
-      const input = commandInput(file, "give it as a PARAMETER after TEXT");
-      const bytes = Buffer.from(await input.bytes());
-      if (file === "-" && bytes.length === 0) throw emptyInput(input.name);
-      parameters.push(flags.binary ? `\\x${bytes.toString("hex")}` : fileText(bytes, input.name));
+      const { name, stream } = commandInput(file, "give it as a PARAMETER after TEXT");
+      const source = file === "-" ? await nonEmpty(stream(), name) : stream();
+      const value = flags.binary
+        ? `\\x${Buffer.from(await readAll(limitSize(source, left / 2, requestTooLarge))).toString("hex")}`
+        : await limitedText(source, name, left, requestTooLarge);
+      left -= Buffer.byteLength(value);
+      parameters.push(value);
     }
     const { rows, ...result } = await sendSql({ text, parameters }, process.env);
     if (flags.json) await writeOut(jsonText({ ...result, rows: new JsonText(`[${rows}]`) }));

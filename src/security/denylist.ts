@@ -1,7 +1,8 @@
 /** A file of revoked serials: one a line, `#` begins a comment. */
-import { readFileSync } from "node:fs";
+
 import { LockdConfigError } from "../api/errors.ts";
 import { lenientText, NotText, readText } from "../platform/bytes/text-encoding.ts";
+import { readSmallFile } from "../platform/files/small-file.ts";
 import { normalSerial } from "./certificate.ts";
 
 export interface Denylist {
@@ -58,7 +59,7 @@ export function parseDenylist(text: string): Denylist {
 /** A missing file is an error: it must not pass for an empty list. @throws invalid_bundle */
 export function readDenylist(file: string): Denylist {
   try {
-    const bytes = readFileSync(file);
+    const bytes = readSmallFile(file);
     const text = lenientText(bytes, file);
     const list = parseDenylist(text);
     // Comments may be in any encoding, but no serial must be missed because of one.

@@ -3,9 +3,10 @@
  * leaves.
  */
 import type { X509Certificate } from "node:crypto";
-import { readdirSync, readFileSync, statSync } from "node:fs";
+import { readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../api/or-undefined.ts";
+import { readSmallFile } from "../platform/files/small-file.ts";
 import { certificatesIn } from "./bundle.ts";
 import { invalidBundle, parsePem } from "./pem.ts";
 
@@ -27,7 +28,7 @@ export function readTrustDirectory(directory: string): TrustFile[] {
     const file = path.join(directory, name);
     try {
       if (!statSync(file).isFile()) return [];
-      return [{ file, certificates: certificatesIn(parsePem(readFileSync(file), file), file) }];
+      return [{ file, certificates: certificatesIn(parsePem(readSmallFile(file), file), file) }];
     } catch (error) {
       return [{ file, certificates: [], problem: (error as Error).message }];
     }

@@ -1,11 +1,12 @@
 /** Finds and reads the optional configuration file. */
 
-import { lstatSync, readFileSync, statSync } from "node:fs";
+import { lstatSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { readText } from "../../platform/bytes/text-encoding.ts";
 import { expandHome, knownConfigDirectory } from "../../platform/files/home-directory.ts";
+import { readSmallFile } from "../../platform/files/small-file.ts";
 import { shellWord } from "../../platform/text.ts";
 import { fileText } from "../input/input-text.ts";
 import { noteOnce } from "../output/output.ts";
@@ -42,7 +43,7 @@ function configText(file: string, mustExist: boolean): string | undefined {
   if (!mustExist && !found?.isFile() && !found?.isSymbolicLink()) return undefined;
   let bytes: Uint8Array;
   try {
-    bytes = readFileSync(file);
+    bytes = readSmallFile(file);
   } catch (error) {
     // Fatal for the default file too: ignoring it could select the wrong store.
     throw new UsageError(`the config file ${file} cannot be read: ${reasonOf(error)}`, error);
@@ -121,7 +122,7 @@ export function noteEnvFile(env: NodeJS.ProcessEnv, wanted: RegExp): void {
   const file = "./.env";
   // Secret managers offer the file as a named pipe, which would block.
   const text = orUndefined(() =>
-    statSync(file).isFile() ? readText(readFileSync(file), file) : "",
+    statSync(file).isFile() ? readText(readSmallFile(file), file) : "",
   );
   const name = variablesIn(text ?? "").find((one) => wanted.test(one) && env[one] === undefined);
   if (name !== undefined) noteOnce(`${file} sets ${name}, but ${loadAdvice(file)}`, true);

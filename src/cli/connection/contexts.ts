@@ -3,7 +3,6 @@
  * because rewriting that one would lose the user's comments.
  */
 
-import { readFileSync } from "node:fs";
 import path from "node:path";
 import { LockdError } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
@@ -14,6 +13,7 @@ import {
   isClosed,
   knownConfigDirectory,
 } from "../../platform/files/home-directory.ts";
+import { readSmallFile } from "../../platform/files/small-file.ts";
 import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
 
@@ -60,7 +60,7 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
   const file = contextFilePath(env);
   let bytes: Uint8Array;
   try {
-    bytes = readFileSync(file);
+    bytes = readSmallFile(file);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return none;

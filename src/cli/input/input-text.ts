@@ -2,6 +2,7 @@
 
 import { UsageError } from "../../api/usage-error.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
+import { limitSize, readAll } from "../../platform/bytes/chunks.ts";
 import {
   checkedUtf8,
   NotText,
@@ -22,6 +23,19 @@ export function fileText(bytes: Uint8Array, name: string): string {
 /** Streaming form of {@link fileText}, as UTF-8. */
 export function textChunks(source: AsyncIterable<Uint8Array>, name: string) {
   return refusedAsUsage(readTextChunks(source, name));
+}
+
+/**
+ * Reads a whole text of at most `bytesMax` bytes. They are counted in UTF-8, so that the limit is
+ * the same for every encoding. @throws UsageError, `tooLarge()`
+ */
+export async function limitedText(
+  source: AsyncIterable<Uint8Array>,
+  name: string,
+  bytesMax: number,
+  tooLarge = (): Error => new UsageError(`${name} is larger than ${bytesMax} bytes`),
+): Promise<string> {
+  return utf8Text(await readAll(limitSize(textChunks(source, name), bytesMax, tooLarge)));
 }
 
 /** As {@link textChunks}, but the caller checks each line by itself, with `lineText`. */

@@ -1,11 +1,10 @@
 /** Command input from files, pipes and standard input. */
 
 import { createReadStream, statSync } from "node:fs";
-import { type FileHandle, open, readFile } from "node:fs/promises";
+import { type FileHandle, open } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/bodies.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { emptyInput, UsageError, unreadableFile } from "../../api/usage-error.ts";
-import { readAll } from "../../platform/bytes/chunks.ts";
 import { fileBody } from "../../platform/files/body-spool.ts";
 import { note } from "../output/output.ts";
 import { shellLine } from "../output/suggestions.ts";
@@ -13,7 +12,6 @@ import { shellLine } from "../output/suggestions.ts";
 /** A file, or standard input when the argument is `-` or missing. */
 export interface CommandInput {
   readonly name: string;
-  readonly bytes: () => Promise<Uint8Array>;
   readonly stream: () => AsyncIterable<Uint8Array>;
 }
 
@@ -55,14 +53,10 @@ export function commandInput(argument: string | undefined, textAdvice?: string):
     if (argument === undefined && process.stdin.isTTY) {
       note("reading standard input until Ctrl-D; or give a text with -d, or a file with -f");
     }
-    return { name: "stdin", bytes: () => readAll(process.stdin), stream: () => process.stdin };
+    return { name: "stdin", stream: () => process.stdin };
   }
   return {
     name: argument,
-    bytes: () =>
-      readFile(argument).catch((error: unknown) => {
-        throw unreadableInput(argument, error, textAdvice);
-      }),
     stream: async function* () {
       try {
         yield* createReadStream(argument) as AsyncIterable<Uint8Array>;

@@ -7,7 +7,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { escapeControls } from "../../api/control-characters.ts";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
-import { printJson, stringEnd } from "../../api/json-text.ts";
+import { printJson } from "../../api/json-text.ts";
 import type { Content } from "../../platform/files/replace-file.ts";
 import { messageOf } from "../../platform/system-errors.ts";
 import { plainText } from "../../platform/text.ts";
@@ -144,31 +144,39 @@ function newLine(depth: number): string {
  * JSON without white space outside strings.
  */
 export function prettyJson(compact: string): string {
-  let out = "";
+  return `${jsonIndenter()(compact)}\n`;
+}
+
+/** As {@link prettyJson}, for the pieces of a text in their order, and without the last newline. */
+export function jsonIndenter(): (piece: string) => string {
   let depth = 0;
-  for (let at = 0; at < compact.length; at += 1) {
-    const character = compact[at] ?? "";
-    if (character === '"') {
-      const end = stringEnd(compact, at);
-      out += compact.slice(at, end);
-      at = end - 1;
-    } else if (opening.has(character)) {
-      const next = compact[at + 1] ?? "";
-      if (closing.has(next)) {
-        out += character + next;
-        at += 1;
-      } else {
-        depth += 1;
-        out += character + newLine(depth);
+  let isInString = false;
+  let isEscaped = false;
+  let hasOpened = false;
+  return (piece) => {
+    let out = "";
+    let from = 0;
+    for (let at = 0; at < piece.length; at += 1) {
+      const character = piece[at] ?? "";
+      if (isInString) {
+        isInString = isEscaped || character !== '"';
+        isEscaped = !isEscaped && character === "\\";
+        continue;
       }
-    } else if (closing.has(character)) {
-      depth -= 1;
-      out += newLine(depth) + character;
-    } else if (character === ",") out += character + newLine(depth);
-    else if (character === ":") out += ": ";
-    else out += character;
-  }
-  return `${out}\n`;
+      isInString = character === '"';
+      if (closing.has(character)) depth -= 1;
+      // A line ends after an opening bracket and before a closing one, but not between the two.
+      let text = hasOpened === closing.has(character) ? character : newLine(depth) + character;
+      hasOpened = opening.has(character);
+      if (hasOpened) depth += 1;
+      else if (character === ",") text += newLine(depth);
+      else if (character === ":") text += " ";
+      if (text === character) continue;
+      out += piece.slice(from, at) + text;
+      from = at + 1;
+    }
+    return out + piece.slice(from);
+  };
 }
 
 /** Writes to standard output, or atomically to a file. @throws file_unwritable */

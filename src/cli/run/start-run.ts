@@ -7,7 +7,7 @@ import { type RunOptions, runCommandUnderLease } from "../../runner/run/run-unde
 import { briefCall, orUnknown } from "../lease/earlier-store.ts";
 import { shortLeaseText, warnOfPrefix, withWaitNotice } from "../lease/lease-notes.ts";
 import { note } from "../output/output.ts";
-import { afterCommit, changeCounter, Shell } from "../shell/shell.ts";
+import { afterCommand, afterCommit, changeCounter, Shell } from "../shell/shell.ts";
 import { changesText } from "../txn/txn-output.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { warnOfColon } from "./run-options.ts";
@@ -60,6 +60,7 @@ export function startRun(options: RunOptions, run: RunInput): Promise<number> {
       islands,
       database,
       changeCounter,
+      afterCommand,
       afterCommit,
       call,
       env: input.env,

@@ -1,12 +1,16 @@
 /** The shell that has called this command: reads what the rules need, and records what was done. */
+import path from "node:path";
 import type { Outcome } from "../../api/islands.ts";
 import { normalizeKey } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import type { AckRequest } from "../../api/queues.ts";
 import { droppedAttachmentText } from "../../client/calls/dropped-attachments.ts";
 import { mayHaveTakenEffect, statedOutcome } from "../../client/calls/outcome.ts";
+import { meansMessageLost } from "../../client/queue/message-fields.ts";
 import { expectLaterChanges, recordLaterChange } from "../../runner/txn/nested-commands.ts";
 import { locationText, type Mode } from "../connection/mode.ts";
 import { noteOnce } from "../output/output.ts";
+import { payloadFileOf, removePayloadFile } from "../queue/payload-files.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { ancestors } from "./ancestors.ts";
 import { appendEvent, findLeaseEvents, readEvents } from "./history-files.ts";
@@ -111,7 +115,9 @@ export class Shell implements ShellView {
       by,
     });
     await expectLaterChanges(txnId, this.env);
-    return staged.filter((change) => !isPart || change.location === location);
+    const covered = staged.filter((change) => !isPart || change.location === location);
+    covered.forEach(removePayloadFile);
+    return covered;
   }
 
   /** Call after a commit, which has covered all stores unless a `location` is given. */
@@ -149,15 +155,36 @@ export class Shell implements ShellView {
 
   /** Runs an ack or nack, which decides the transaction of a message that was taken in one. */
   async settling<Result>(
-    txnId: string | undefined,
+    request: AckRequest,
     { outcome, mode }: { readonly outcome: Outcome; readonly mode: Mode },
     send: () => Promise<Result>,
   ): Promise<Result> {
-    if (txnId === undefined || txnId !== shellTxn(this)?.txnId) return await send();
+    const { txnId } = request;
+    const settle = async (): Promise<Result> => {
+      const result = await send().catch((error: unknown) => {
+        // After any other failure, the script still holds the message and may need its payload.
+        if (meansMessageLost(error)) this.#removePayloadFiles(request, []);
+        throw error;
+      });
+      const { staged } = this.history(txnId ?? "");
+      this.#removePayloadFiles(request, staged);
+      return result;
+    };
+    if (txnId === undefined || txnId !== shellTxn(this)?.txnId) return await settle();
     await this.recordAsked(txnId, outcome);
-    const result = await this.deciding(txnId, locationText(mode), send);
+    const result = await this.deciding(txnId, locationText(mode), settle);
     warnOfFreedKeys(this, outcome, await this.recordOutcome(txnId, outcome, locationText(mode)));
     return result;
+  }
+
+  /** Deletes the file of a delivery. If it is among `staged`, the others of its store end too. */
+  #removePayloadFiles(request: AckRequest, staged: readonly StagedChange[]): void {
+    // The dequeue may have had another TMPDIR.
+    const exported = path.dirname(this.env.LOCKD_QUEUE_PAYLOAD_PATH ?? "");
+    const files = [payloadFileOf(request), payloadFileOf(request, exported)];
+    for (const payloadFile of files) removePayloadFile({ payloadFile });
+    const own = staged.find(({ payloadFile = "" }) => files.includes(payloadFile));
+    staged.filter(({ location }) => location === own?.location).forEach(removePayloadFile);
   }
 
   /** Runs a call that decides a transaction, and records an outcome that its error states. */
@@ -183,6 +210,11 @@ export function changeCounter(txnId: string): (leaseId: string) => number {
 /** For `run` and `work`, which commit what their commands have staged. */
 export function afterCommit(txnId: string): void {
   new Shell(process.env).warnOfDroppedAttachments(txnId);
+}
+
+/** For `run` and `work`, which end the deliveries that their commands took in the transaction. */
+export function afterCommand(txnId: string): void {
+  historyOf(readEvents(txnId, process.env)).staged.forEach(removePayloadFile);
 }
 
 /** The change that an enqueue or dequeue stages. */

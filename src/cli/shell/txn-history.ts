@@ -13,6 +13,8 @@ export interface StagedChange {
   readonly location: string;
   /** Absent for a new state, for a message, and in the events of 0.6.0 or before. */
   readonly action?: "remove" | "attach" | "detach" | "metadata" | undefined;
+  /** The temporary file of a message that was taken. It is deleted at the outcome. */
+  readonly payloadFile?: string | undefined;
   /** Its call has an unknown outcome. */
   readonly isUnconfirmed?: true;
   readonly by: Ancestors;

@@ -1,15 +1,18 @@
 /** Reads and writes states as JSON, with number literals preserved, or as YAML. */
 
 import path from "node:path";
+import { StringDecoder } from "node:string_decoder";
+import { type BodyIn, chunksOf } from "../../api/bodies.ts";
 import type { StateResult, UpdateRequest, UpdateResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { emptyInput, UsageError } from "../../api/usage-error.ts";
-import { readAll } from "../../platform/bytes/chunks.ts";
+import { utf8Text } from "../../platform/bytes/buffers.ts";
+import { slicesOf, wholeUpTo } from "../../platform/bytes/chunks.ts";
 import { positionAfter } from "../../platform/bytes/text-encoding.ts";
 import { commandInput, fileAdvice } from "../input/input.ts";
-import { fileText, textChunks } from "../input/input-text.ts";
-import { jsonToYaml, yamlToJson } from "../input/yaml-json.ts";
-import { prettyJson, writeTo } from "../output/output.ts";
+import { limitedText, textChunks } from "../input/input-text.ts";
+import { jsonToYaml, tooLargeForYaml, yamlBytesMax, yamlToJson } from "../input/yaml-json.ts";
+import { jsonIndenter, writeTo } from "../output/output.ts";
 
 export const stateTypes = ["auto", "raw", "json", "yaml"] as const;
 export type StateType = (typeof stateTypes)[number];
@@ -21,69 +24,79 @@ function resolvedType(type: StateType, file: string | undefined): Exclude<StateT
   return extension === ".yaml" || extension === ".yml" ? "yaml" : "json";
 }
 
-/**
- * `raw` returns bytes. The other formats return text, whose control characters are escaped on
- * output.
- */
-export async function formatState(
-  bytes: Uint8Array,
+/** `raw` yields bytes. The other formats yield text, whose control characters output escapes. */
+export async function* formatState(
+  body: BodyIn,
   type: "raw" | "json" | "yaml",
-): Promise<Uint8Array | string> {
-  if (type === "raw") {
-    return bytes.at(-1) === 0x0a ? bytes : Buffer.concat([bytes, Buffer.from("\n")]);
+): AsyncGenerator<Uint8Array | string> {
+  if (type === "yaml") return yield await jsonToYaml(await yamlText(body, "the state"));
+  const decoder = new StringDecoder();
+  const indent = jsonIndenter();
+  // The line end goes out with the last piece, so that a small state is one write.
+  let last: Uint8Array | string | undefined;
+  for await (const slice of slicesOf(body)) {
+    if (last !== undefined) yield last;
+    last = type === "raw" ? Buffer.from(slice) : indent(decoder.write(slice));
   }
-  const text = Buffer.from(bytes).toString("utf8");
-  return type === "json" ? prettyJson(text) : await jsonToYaml(text);
+  const end = "\n";
+  yield last instanceof Uint8Array ? Buffer.concat([last, Buffer.from(end)]) : (last ?? "") + end;
+}
+
+function yamlText(body: BodyIn, name: string): Promise<string> {
+  return limitedText(chunksOf(body), name, yamlBytesMax, () => tooLargeForYaml(name));
 }
 
 /**
  * Converts input to compact JSON. Empty input is an error: its producer has probably failed.
  * @throws UsageError with the position of a syntax error
  */
-export async function compactInput(
-  provided: Uint8Array,
+export async function* compactInput(
+  provided: BodyIn,
   type: "json" | "yaml",
   name: string,
-): Promise<Uint8Array> {
-  const text = fileText(provided, name);
-  if (text.trim() === "") throw emptyInput(name);
-  if (type === "yaml") return Buffer.from(await yamlToJson(text, name));
-  const { compactJson, JsonSyntaxError } = await import("../../platform/json/compact.ts");
+): AsyncGenerator<Uint8Array> {
+  if (type === "yaml")
+    return yield Buffer.from(await yamlToJson(await yamlText(provided, name), name));
+  const { JsonCompactor, JsonSyntaxError } = await import("../../platform/json/compact.ts");
   const { jsonDepthMax } = await import("../../engine/limits.ts");
-  const bytes = Buffer.from(text);
+  const compactor = new JsonCompactor({ depthMax: jsonDepthMax });
+  // The current chunk, with the offset and the position of its beginning.
+  let chunk: Uint8Array = new Uint8Array(0);
+  let offset = 0;
+  let position = positionAfter(chunk);
+  let isEmpty = true;
   try {
-    return compactJson(bytes, jsonDepthMax);
+    for await (const next of textChunks(chunksOf(provided), name)) {
+      offset += chunk.length;
+      position = positionAfter(chunk, position);
+      chunk = next;
+      const compact = compactor.push(chunk);
+      isEmpty &&= compact.length === 0;
+      // The compactor reuses its buffer.
+      if (compact.length > 0) yield Buffer.from(compact);
+    }
+    if (isEmpty) throw emptyInput(name);
+    compactor.end();
   } catch (error) {
     if (!(error instanceof JsonSyntaxError)) throw error;
-    const { line, column } = positionAfter(bytes.subarray(0, error.position));
-    const advice = name === "--data" ? fileAdvice(text) : undefined;
+    const { line, column } = positionAfter(chunk.subarray(0, error.position - offset), position);
+    const advice = name === "--data" ? fileAdvice(utf8Text(chunk)) : undefined;
     const problem = `${name} is not JSON: ${error.reason} (line ${line}, column ${column})`;
     throw new UsageError(advice === undefined ? problem : `${problem}; ${advice}`);
   }
 }
 
 /**
- * Writes a state in the requested format and returns its stored size. Raw output is streamed.
+ * Writes a state in the requested format and returns its stored size.
  * @throws file_unwritable
  */
 export async function printState(
   { exists, body, size }: StateResult,
   to: { readonly file: string | undefined; readonly type: StateType },
 ): Promise<number> {
-  const type = resolvedType(to.type, to.file);
-  if (!exists) await writeTo(to.file, "null\n");
-  else if (type === "raw" && !(body instanceof Uint8Array))
-    await writeTo(to.file, withLineEnd(body));
-  else {
-    const bytes = body instanceof Uint8Array ? body : await readAll(body);
-    await writeTo(to.file, await formatState(bytes, type));
-  }
+  const pieces = formatState(body, resolvedType(to.type, to.file));
+  await writeTo(to.file, exists ? pieces : "null\n");
   return exists ? size : 0;
-}
-
-async function* withLineEnd(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array | string> {
-  yield* body;
-  yield "\n";
 }
 
 /** Reads the input and stages it; JSON and YAML are checked here, raw text is streamed. */
@@ -99,16 +112,21 @@ export async function sendState(
   },
 ): Promise<UpdateResult> {
   const type = resolvedType(options.type, options.input);
-  if (options.data !== undefined) {
-    if (options.data.trim() === "") throw emptyInput("--data");
-    const bytes = Buffer.from(options.data);
-    const state = type === "raw" ? bytes : await compactInput(bytes, type, "--data");
-    return lockd.update(options.request, state, options.call);
+  const { data, request, call } = options;
+  if (data?.trim() === "") throw emptyInput("--data");
+  const input = data === undefined ? commandInput(options.input) : undefined;
+  const source = input?.stream() ?? Buffer.from(data ?? "");
+  const name = input?.name ?? "--data";
+  if (type === "raw") {
+    return lockd.update(
+      request,
+      source instanceof Uint8Array ? source : textChunks(source, name),
+      call,
+    );
   }
-  const input = commandInput(options.input);
-  const body =
-    type === "raw"
-      ? textChunks(input.stream(), input.name)
-      : await compactInput(await input.bytes(), type, input.name);
-  return lockd.update(options.request, body, options.call);
+  const { jsonBytesMaxDefault } = await import("../../engine/limits.ts");
+  // A state in memory can be sent again. A longer one is streamed, since only the store knows
+  // whether its limit was raised.
+  const body = await wholeUpTo(compactInput(source, type, name), jsonBytesMaxDefault);
+  return lockd.update(request, body, call);
 }

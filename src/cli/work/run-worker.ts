@@ -10,7 +10,7 @@ import { note } from "../output/output.ts";
 import { lostPayloadLines } from "../queue/queue-output.ts";
 import { workEnvironment } from "../run/run-environment.ts";
 import { type RunnerInput, withConnections } from "../run/runner-connections.ts";
-import { afterCommit, changeCounter, Shell } from "../shell/shell.ts";
+import { afterCommand, afterCommit, changeCounter, Shell } from "../shell/shell.ts";
 import { changesText } from "../txn/txn-output.ts";
 import type { workOptionsOf } from "./work-options.ts";
 
@@ -45,6 +45,7 @@ export function runWorker(work: WorkInput): Promise<number> {
       islands,
       database,
       changeCounter,
+      afterCommand,
       afterCommit,
       commandEnvironment: (delivery, payloadPath, transaction) =>
         workEnvironment(delivery, payloadPath, { mode, env, transaction }),

@@ -91,9 +91,9 @@ export async function giveBack(
 }
 
 /** Writes a payload to a file, which gets mode 0600 if it is new. @throws file_unwritable */
-export async function savePayload(payload: BodyOut, file: string): Promise<void> {
+export async function savePayload(payload: BodyOut, file: string, flags = "w"): Promise<void> {
   try {
-    const handle = await writing(file, () => open(file, "w", 0o600));
+    const handle = await writing(file, () => open(file, flags, 0o600));
     try {
       for await (const chunk of chunksOf(payload)) {
         await writing(file, () => handle.appendFile(chunk));

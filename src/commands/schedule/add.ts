@@ -1,16 +1,18 @@
+import { chunksOf } from "../../api/bodies.ts";
+import { failure } from "../../api/errors.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { scheduleCalls } from "../../api/operations/schedules.ts";
+import { schedulePayloadBytesMax } from "../../api/schedules.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputFlag, requiredArg } from "../../cli/flags.ts";
-import { fileText } from "../../cli/input/input-text.ts";
+import { limitedText } from "../../cli/input/input-text.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { enqueueFlags, payloadInput, scheduleOptionsOf } from "../../cli/queue/enqueue-input.ts";
 import { queueFlags, queueNamespace } from "../../cli/queue/queue-input.ts";
 import { warnOfStoreClock } from "../../cli/store/store-clock.ts";
 import { cronWarning } from "../../client/queue/cron-warning.ts";
-import { readAll } from "../../platform/bytes/chunks.ts";
 import { isoTime } from "../../platform/text.ts";
 
 export default class ScheduleAdd extends BaseCommand {
@@ -54,9 +56,8 @@ export default class ScheduleAdd extends BaseCommand {
       throw new UsageError("too many arguments; put the cron expression in quotes: '0 3 * * *'");
     }
     const body = payloadInput(this.words, args.payload, flags);
-    const payload = fileText(
-      body instanceof Uint8Array ? body : await readAll(body),
-      "the payload",
+    const payload = await limitedText(chunksOf(body), "the payload", schedulePayloadBytesMax, () =>
+      failure("invalid_schedule", `the payload has more than ${schedulePayloadBytesMax} bytes`),
     );
     const when = { name: args.name, cron: args.cron, timeZone: flags.tz, queue: flags.queue };
     const namespace = queueNamespace(flags, process.env);

@@ -1,10 +1,55 @@
 /** Helpers for streams of bytes. */
+import { freeBytes } from "./buffers.ts";
 
 /** All bytes of a stream in one piece. Each chunk is copied, as a source may reuse its buffer. */
 export async function readAll(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of source) chunks.push(Buffer.from(chunk));
-  return Buffer.concat(chunks);
+  const whole = Buffer.concat(chunks);
+  chunks.forEach(freeBytes);
+  return whole;
+}
+
+/** Passes chunks through, and throws `tooLarge()` at the first that goes beyond `bytesMax`. */
+export async function* limitSize(
+  source: AsyncIterable<Uint8Array>,
+  bytesMax: number,
+  tooLarge: () => Error,
+): AsyncGenerator<Uint8Array> {
+  let bytes = 0;
+  for await (const chunk of source) {
+    bytes += chunk.length;
+    if (bytes > bytesMax) throw tooLarge();
+    yield chunk;
+  }
+}
+
+const sliceBytes = 64 * 1024;
+
+/** A body in chunks of at most 64 KiB, for a conversion that may multiply their size. */
+export async function* slicesOf(body: Uint8Array | AsyncIterable<Uint8Array>) {
+  for await (const chunk of body instanceof Uint8Array ? [body] : body) {
+    for (let at = 0; at < chunk.length; at += sliceBytes) yield chunk.subarray(at, at + sliceBytes);
+  }
+}
+
+/** A stream in one piece if it has at most `bytesMax` bytes, else still as a stream. */
+export async function wholeUpTo(source: AsyncGenerator<Uint8Array>, bytesMax: number) {
+  const head: Uint8Array[] = [];
+  for (let bytes = 0; bytes <= bytesMax;) {
+    const { done, value } = await source.next();
+    if (done) return Buffer.concat(head);
+    head.push(Buffer.from(value));
+    bytes += value.length;
+  }
+  return (async function* () {
+    try {
+      yield* head.splice(0);
+      yield* source;
+    } finally {
+      await source.return(undefined);
+    }
+  })();
 }
 
 /**

@@ -1,10 +1,10 @@
 /** Buffers a request body that can be read only once, so that a retry can send it again. */
-import { type FileHandle, open, unlink } from "node:fs/promises";
+import { type FileHandle, open, unlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { ReplayableBody } from "../../api/bodies.ts";
 import { closeWhenForgotten } from "../close-when-forgotten.ts";
-import { writableTmpdir } from "./replace-file.ts";
+import { tmpdirAdvice, unwritable, writableTmpdir } from "./replace-file.ts";
 
 /** One-shot bodies up to this size are kept in memory for a retry, longer ones in a file. */
 const bufferedBodyBytesMax = 4 * 1024 * 1024;
@@ -34,12 +34,14 @@ export async function spoolBody(
     for await (const chunk of source) {
       bytes += chunk.byteLength;
       if (file === undefined && bytes <= bytesMax) {
-        chunks.push(chunk);
+        // The source may reuse its buffer.
+        chunks.push(Buffer.from(chunk));
         continue;
       }
       file ??= await openUnnamed(writableTmpdir());
-      for (const buffered of chunks.splice(0)) await file.writeFile(buffered);
-      await file.writeFile(chunk);
+      await writeFile(file, [...chunks.splice(0), chunk]).catch((error: unknown) => {
+        throw unwritable(`a temporary file in ${tmpdir()}`, error, tmpdirAdvice);
+      });
     }
   } catch (error) {
     await file?.close();

@@ -58,7 +58,7 @@ export type CommandLease = RunGrant["result"] & Pick<RunKey, "islandName">;
 export interface RunDependencies
   extends Pick<Acquisition, "lockd" | "failureRetries" | "reportWait">,
     Pick<EndedRun, "mayFailOver" | "say">,
-    Pick<TransactionDependencies, "changeCounter" | "afterCommit"> {
+    Pick<TransactionDependencies, "changeCounter" | "afterCommand" | "afterCommit"> {
   /** Set for a distributed transaction. */
   readonly islands: TxnIslands | undefined;
   /** Set with `--postgres`. */

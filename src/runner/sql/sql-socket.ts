@@ -34,6 +34,10 @@ export interface StatementResult {
 /** The supervisor parses a request in one go, and renews no lease meanwhile. */
 export const requestBytesMax = 64 * 1024 * 1024;
 
+export function requestTooLarge(): UsageError {
+  return new UsageError("the statement and its parameters are larger than 64 MiB");
+}
+
 /** @throws UsageError outside a command with a database */
 export function supervisorSocket(env: NodeJS.ProcessEnv): string {
   const file = firstGiven(env[sqlSocketVariable]);
@@ -54,9 +58,7 @@ export async function sendSql(
 ): Promise<StatementResult & { readonly rows: readonly string[] }> {
   const file = supervisorSocket(env);
   const line = `${JSON.stringify({ ...request, txn_id: enclosingTxnId(env) })}\n`;
-  if (Buffer.byteLength(line) > requestBytesMax) {
-    throw new UsageError("the statement and its parameters are larger than 64 MiB");
-  }
+  if (Buffer.byteLength(line) > requestBytesMax) throw requestTooLarge();
   const gone = "the lockd run or lockd work that held the database's connection has ended";
   const socket = connect(usableSocketPath(file) ?? file).setEncoding("utf8");
   socket.write(line);

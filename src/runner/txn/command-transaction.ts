@@ -51,6 +51,8 @@ export interface TransactionDependencies {
   readonly directory: string;
   /** Counts the confirmed changes that nested commands have made under each lease. */
   readonly changeCounter?: ((txnId: string) => (leaseId: string) => number) | undefined;
+  /** Called when the command and its leftovers have ended, whatever the outcome will be. */
+  readonly afterCommand?: ((txnId: string) => void) | undefined;
   readonly afterCommit?: ((txnId: string) => void) | undefined;
 }
 
@@ -66,13 +68,13 @@ export class CommandTransaction extends DelegatedTransaction {
   #sql: CommandSql | undefined;
 
   constructor(deps: TransactionDependencies) {
-    const { clock, islands, directory } = deps;
+    const { clock, islands, directory, afterCommand } = deps;
     super(clock, { txnLocal: islands === undefined });
     const { txnId } = this;
     const clientOf = (where: OnIsland) => this.#clientOf(where);
     this.#deps = deps;
     this.keysFile = path.join(directory, keysFileName(txnId));
-    this.nested = new NestedKeys({ clientOf, clock, txnId, file: this.keysFile });
+    this.nested = new NestedKeys({ clientOf, clock, txnId, file: this.keysFile, afterCommand });
   }
 
   /** Undefined for a local transaction. */
@@ -208,7 +210,7 @@ const laterTxnsMax = 24;
 /** Timeout of the last renewal before a commit. */
 const lastRenewalMsMax = 5_000;
 
-interface NestedKeysDependencies {
+interface NestedKeysDependencies extends Pick<TransactionDependencies, "afterCommand"> {
   readonly clientOf: (where: OnIsland) => Promise<Lockd>;
   readonly clock: RunClock;
   readonly txnId: string;
@@ -268,7 +270,8 @@ export class NestedKeys {
     this.#onLost = undefined;
     await this.#read();
     await Promise.all([...this.#held.values()].map(({ keeper }) => keeper.stop()));
-    const { file } = this.#deps;
+    const { file, txnId, afterCommand } = this.#deps;
+    afterCommand?.(txnId);
     await Promise.all([file, summaryFileOf(file)].map(removeTemporary));
   }
 

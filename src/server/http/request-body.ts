@@ -1,9 +1,11 @@
 /** Reads request bodies, whole or as streams, within their size limits. */
+
 import { type Access, anyNamespace } from "../../api/access.ts";
 import type { ErrorCode } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
 import type { BodyIn } from "../../api/lockd.ts";
 import { freeBytes, utf8Text } from "../../platform/bytes/buffers.ts";
+import { limitSize } from "../../platform/bytes/chunks.ts";
 import { checkedUtf8, NotText, toUtf8, toUtf8Chunks } from "../../platform/bytes/text-encoding.ts";
 import { checkOutline, JsonOutline, type OutlineRules } from "../json-outline.ts";
 import { bodyBytesMaxDefault, bodyValuesMax, collectedBodyBytesMax } from "../limits.ts";
@@ -43,16 +45,8 @@ function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise
 }
 
 async function collectAll(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
-  return Buffer.concat(await Array.fromAsync(limitSize(chunks, bytesMax, code)));
-}
-
-async function* limitSize(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
-  let size = 0;
-  for await (const chunk of chunks) {
-    size += chunk.length;
-    if (size > bytesMax) throw tooLarge(bytesMax, code);
-    yield chunk;
-  }
+  const limited = limitSize(chunks, bytesMax, () => tooLarge(bytesMax, code));
+  return Buffer.concat(await Array.fromAsync(limited));
 }
 
 function tooLarge(bytesMax: number, code: ErrorCode): Error {
@@ -171,7 +165,8 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
   let size = 0;
   let held: BodyReservation | undefined;
   try {
-    for await (const chunk of toUtf8Chunks(limitSize(source, bytesMax, tooLargeCode), "the body")) {
+    const limited = limitSize(source, bytesMax, () => tooLarge(bytesMax, tooLargeCode));
+    for await (const chunk of toUtf8Chunks(limited, "the body")) {
       outline.add(chunk);
       size += chunk.length;
       if (Math.max(length, size) > bodyBytesMaxDefault) rules.checkHead?.();

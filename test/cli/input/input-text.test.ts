@@ -62,7 +62,10 @@ describe.each([1, 2, 3, 5, 1000])("a stream in chunks of %i bytes", (size) => {
 
   test("is refused at the same position", async () => {
     for (const [, bytes] of refused) {
-      const whole = await compactInput(bytes, "json", "f").then(String, (error) => error.message);
+      const whole = await readAll(compactInput(bytes, "json", "f")).then(
+        String,
+        (error) => error.message,
+      );
       await expect(read(bytes)).rejects.toThrow(whole.slice(0, whole.indexOf(":") + 1));
     }
   });
@@ -111,17 +114,19 @@ describe("edit", () => {
 describe("a whole file", () => {
   test.each(readable)("%s", async (_name, bytes) => {
     expect(fileText(bytes, "f")).toBe(text);
-    const compact = await compactInput(bytes, "json", "f");
+    const compact = await readAll(compactInput(bytes, "json", "f"));
     expect(Buffer.from(compact).toString()).toBe(text.trim());
-    expect(JSON.parse(Buffer.from(await compactInput(bytes, "yaml", "f")).toString())).toEqual({
+    expect(
+      JSON.parse(Buffer.from(await readAll(compactInput(bytes, "yaml", "f"))).toString()),
+    ).toEqual({
       name: "Müller 🤖",
     });
   });
 
   test.each(refused)("%s is refused", async (_name, bytes, message) => {
     expect(() => fileText(bytes, "f")).toThrow(message);
-    await expect(compactInput(bytes, "json", "f")).rejects.toThrow(message);
-    await expect(compactInput(bytes, "yaml", "f")).rejects.toThrow(message);
+    await expect(readAll(compactInput(bytes, "json", "f"))).rejects.toThrow(message);
+    await expect(readAll(compactInput(bytes, "yaml", "f"))).rejects.toThrow(message);
   });
 });
 

@@ -6,6 +6,7 @@ import { afterAll, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { compactInput } from "../../../src/cli/state/state-format.ts";
 import { readMutations } from "../../../src/features/query/cli/mutations.ts";
+import { readAll } from "../../../src/platform/bytes/chunks.ts";
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-files-"));
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -28,7 +29,7 @@ test("a .env file given as the config file is explained", async () => {
 
 test("a file given as --data is explained", async () => {
   const file = saved("state.json", "{}");
-  await expect(compactInput(Buffer.from(`@${file}`), "json", "--data")).rejects.toThrow(
+  await expect(readAll(compactInput(Buffer.from(`@${file}`), "json", "--data"))).rejects.toThrow(
     `write -f ${file}`,
   );
 });

@@ -3,13 +3,14 @@ import { describe, expect, test, vi } from "vitest";
 import { Alias } from "yaml";
 import { escapeControls } from "../../../src/api/control-characters.ts";
 import { compactInput, formatState } from "../../../src/cli/state/state-format.ts";
+import { readAll } from "../../../src/platform/bytes/chunks.ts";
 
 async function json(yaml: string): Promise<string> {
-  return Buffer.from(await compactInput(Buffer.from(yaml), "yaml", "f")).toString();
+  return Buffer.from(await readAll(compactInput(Buffer.from(yaml), "yaml", "f"))).toString();
 }
 
 async function yaml(text: string): Promise<string> {
-  return Buffer.from(await formatState(Buffer.from(text), "yaml")).toString();
+  return (await Array.fromAsync(formatState(Buffer.from(text), "yaml"))).join("");
 }
 
 const state = '{"id":1470944601309528072,"price":1.10,"10":1,"9":2,"n":[1e400,-0,{"t":"1\\n2"}]}';
@@ -128,7 +129,7 @@ describe("large input", () => {
 
   test("that repeats a large anchor too often is refused", async () => {
     const text = `- &a ${"x".repeat(1_000_000)}\n${lines(1_000, () => "- *a")}`;
-    await expect(json(text)).rejects.toThrow("its aliases exceed 256 MiB");
+    await expect(json(text)).rejects.toThrow("its aliases exceed 64 MiB");
   });
 });
 

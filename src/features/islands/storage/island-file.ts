@@ -1,5 +1,5 @@
 /** `islands.json` in the config directory. Commands and the server may change it at any time. */
-import { lstatSync, readFileSync } from "node:fs";
+import { lstatSync } from "node:fs";
 import path from "node:path";
 import { endpointRule, normalEndpoint } from "../../../api/endpoints.ts";
 import { checkIslandName } from "../../../api/island-name.ts";
@@ -10,6 +10,7 @@ import { readText } from "../../../platform/bytes/text-encoding.ts";
 import { withFileLock } from "../../../platform/files/file-lock.ts";
 import { makeDurableDirectory } from "../../../platform/files/make-directory.ts";
 import { replaceFile, writing } from "../../../platform/files/replace-file.ts";
+import { readSmallFile } from "../../../platform/files/small-file.ts";
 import { normalSerial } from "../../../security/certificate.ts";
 import {
   emptyIslandList,
@@ -88,7 +89,7 @@ function readList(file: string): IslandList {
   try {
     // A dangling link is not a missing file: its target may be on an unmounted disk.
     if (lstatSync(file, { throwIfNoEntry: false }) === undefined) return emptyIslandList;
-    bytes = readFileSync(file);
+    bytes = readSmallFile(file);
   } catch (error) {
     throw unreadableFile(file, error);
   }

@@ -1,17 +1,19 @@
 /** Parses mutations from the command line and applies them locally. */
-import { readFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { chunksOf, mutateBodyBytesMax } from "../../../api/bodies.ts";
 import { failure } from "../../../api/errors.ts";
 import type { CasConditions, LeaseAddress, UpdateResult } from "../../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../../api/lockd.ts";
-import { emptyInput, UsageError, unreadableFile } from "../../../api/usage-error.ts";
+import { emptyInput, UsageError } from "../../../api/usage-error.ts";
 import { optionalArg } from "../../../cli/flags.ts";
 import { commandInput, isJsonText } from "../../../cli/input/input.ts";
-import { fileText } from "../../../cli/input/input-text.ts";
-import { note, noteOnce, prettyJson, writeTo } from "../../../cli/output/output.ts";
+import { limitedText, textChunks } from "../../../cli/input/input-text.ts";
+import { note, noteOnce, writeTo } from "../../../cli/output/output.ts";
 import { shellLine } from "../../../cli/output/suggestions.ts";
-import { compactInput } from "../../../cli/state/state-format.ts";
-import { readAll } from "../../../platform/bytes/chunks.ts";
+import { compactInput, formatState } from "../../../cli/state/state-format.ts";
+import { utf8Text } from "../../../platform/bytes/buffers.ts";
 import { encodeText, encodingOf } from "../../../platform/bytes/text-encoding.ts";
+import { spoolBody } from "../../../platform/files/body-spool.ts";
 import {
   type MutationInput,
   mutateLocal,
@@ -34,8 +36,10 @@ export async function readMutations(
   files: "refuse" | "allow",
 ): Promise<MutationInput> {
   if (file === undefined) return mutationWords([...words, data], files, ", or -f - for stdin");
-  const input = commandInput(file);
-  const text = fileText(await input.bytes(), input.name);
+  const { name, stream } = commandInput(file);
+  const text = await limitedText(stream(), name, mutateBodyBytesMax, () =>
+    failure("document_too_large", `${name} has more than ${mutateBodyBytesMax} bytes of mutations`),
+  );
   // Lines that end in CR alone would all become the value of the first mutation.
   const lines = text.includes("\n") ? text : text.replaceAll("\r", "\n");
   return mutationWords([...words, data, lines], files);
@@ -119,32 +123,64 @@ export async function editDocument(
     throw new UsageError("give only one of --data and --file");
   }
   const name = isFile ? file : data === undefined ? "stdin" : "--data";
-  const read = isFile ? () => fileBytes(file) : commandInput(file).bytes;
-  const raw = data === undefined ? await read() : Buffer.from(data);
+  const isMissing = isFile && !existsSync(file);
+  if (isMissing && isJsonText(file))
+    note("warning: -f names a new file; to change a JSON text, use -d");
+  const isRead = data === undefined && !isMissing;
+  const source = isRead ? commandInput(file).stream() : chunksOf(Buffer.from(data ?? ""));
+  const form: TextForm = { head: Buffer.alloc(0), lineEnd: "\n" };
+  const document = await spoolBody(objectIn(source, name, form), documentBytesInMemory);
   // An empty or missing file starts as `{}`; empty stdin suggests that its writer failed.
-  if (!isFile && raw.length === 0) throw emptyInput(name);
-  const text = fileText(raw, name);
-  const document = text.trim() === "" ? Buffer.from("{}") : await compactInput(raw, "json", name);
-  if (document[0] !== 0x7b) throw failure("invalid_document", `${name} is not one JSON object`);
-  const changed = await readAll(
-    applyMutations(document, withAbsoluteFiles(mutations, process.cwd()), {
+  if (!isFile && form.head.length === 0) throw emptyInput(name);
+  const result = applyMutations(
+    () => chunksOf(document.body),
+    withAbsoluteFiles(mutations, process.cwd()),
+    {
       openFile: openLocalFile,
       compact: true,
-    }),
+    },
   );
-  const pretty = prettyJson(Buffer.from(changed).toString("utf8"));
-  if (!isFile) return await writeTo(file, pretty);
-  const lines = text.includes("\r\n") ? pretty.replaceAll("\n", "\r\n") : pretty;
-  await writeTo(file, encodeText(lines, encodingOf(raw)));
+  // Nothing is printed before the last mutation has succeeded.
+  const changed = await spoolBody(result, documentBytesInMemory).finally(document.dispose);
+  const pretty = formatState(changed.body, "json");
+  await writeTo(file, isFile ? inForm(pretty, form) : pretty).finally(changed.dispose);
 }
 
-/** A file that does not exist is empty. */
-async function fileBytes(file: string): Promise<Uint8Array> {
-  try {
-    return await readFile(file);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw unreadableFile(file, error);
-    if (isJsonText(file)) note("warning: -f names a new file; to change a JSON text, use -d");
-    return new Uint8Array(0);
+/** `edit` keeps a longer document in a temporary file. */
+const documentBytesInMemory = 32 * 1024 * 1024;
+
+/** How a file is written. Its first bytes show the encoding. */
+interface TextForm {
+  head: Buffer;
+  lineEnd: string;
+}
+
+/** Yields the compact JSON of an object, or `{}` for a blank text, and fills in `form`. */
+async function* objectIn(source: AsyncIterable<Uint8Array>, name: string, form: TextForm) {
+  let first: string | undefined;
+  async function* bytes(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of source) {
+      if (form.head.length < 4) form.head = Buffer.concat([form.head, chunk]);
+      yield chunk;
+    }
+  }
+  async function* text(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of textChunks(bytes(), name)) {
+      const piece = utf8Text(chunk);
+      if (piece.includes("\r\n")) form.lineEnd = "\r\n";
+      first ??= piece.trimStart()[0];
+      yield chunk;
+    }
+    if (first === undefined) yield Buffer.from("{}");
+  }
+  yield* compactInput(text(), "json", name);
+  if ((first ?? "{") !== "{") throw failure("invalid_document", `${name} is not one JSON object`);
+}
+
+async function* inForm(pieces: AsyncIterable<Uint8Array | string>, { head, lineEnd }: TextForm) {
+  let encoding = encodingOf(head);
+  for await (const piece of pieces) {
+    yield encodeText(String(piece).replaceAll("\n", lineEnd), encoding);
+    encoding = { ...encoding, markBytes: 0 };
   }
 }

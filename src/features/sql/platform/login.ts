@@ -1,8 +1,9 @@
 /** Logs in on one connection, within `require_auth` and `channel_binding`, which `pg` lacks. */
-import { readFileSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { TLSSocket } from "node:tls";
 import type { Client } from "pg";
 import { orUndefined } from "../../../api/or-undefined.ts";
+import { readSmallFile } from "../../../platform/files/small-file.ts";
 import type { Options } from "../../../platform/postgres-options.ts";
 import { refusedLogin } from "./failures.ts";
 
@@ -78,7 +79,7 @@ function unmetDemand(options: Options, { method, isBound, isOther }: Login): str
 
 /** Lines are `host:port:database:user:password`. As in `psql`, a file open to others is ignored. */
 export function passwordInFile(file: string, wanted: readonly string[]): string | undefined {
-  const read = (): string => (statSync(file).mode & 0o077 ? "" : readFileSync(file, "utf8"));
+  const read = (): string => (statSync(file).mode & 0o077 ? "" : readSmallFile(file).toString());
   for (const line of (orUndefined(read) ?? "").split(/\r?\n/)) {
     const fields = [...`${line}:`.matchAll(/((?:\\.|[^:\\])*):/g)].map(([, field = ""]) => field);
     const plain = fields.map((field) => field.replace(/\\(.)/g, "$1"));

@@ -3,8 +3,9 @@
  * variables. Those may be set for another program, so a bad value gets a warning and never stops
  * the server. No warning quotes a value, which may hold a secret.
  */
-import { readFileSync } from "node:fs";
+
 import { orUndefined } from "../../../api/or-undefined.ts";
+import { readSmallFile } from "../../../platform/files/small-file.ts";
 import type { Telemetry } from "../../../ports/telemetry.ts";
 import type { OtlpEndpoint, Sampling, TracingSettings } from "../../../ports/tracing-settings.ts";
 import { parseOtlpEndpoint } from "./otlp-endpoint.ts";
@@ -85,7 +86,8 @@ function endpointOf(env: NodeJS.ProcessEnv, ignore: Ignore): OtlpEndpoint | unde
 function checkSdkOptions(env: NodeJS.ProcessEnv, ignore: Ignore): void {
   for (const name of ["CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"]) {
     const { variable, text } = exporterOption(env, name);
-    if (text && !orUndefined(() => readFileSync(text))) ignore(variable, "its file cannot be read");
+    if (text && !orUndefined(() => readSmallFile(text)))
+      ignore(variable, "its file cannot be read");
   }
   const { variable, text } = exporterOption(env, "COMPRESSION");
   if (!["", "none", "gzip"].includes(text)) ignore(variable, "it is not gzip or none");

@@ -16,6 +16,7 @@ import {
   openLockd,
   parseSelector,
 } from "../../../../src/index.ts";
+import { readAll } from "../../../../src/platform/bytes/chunks.ts";
 import { fc } from "../../../support/seeded-fc.ts";
 import { anyText, decimal, longId, name, oneLine, quoted } from "./everyday-values.ts";
 import { except } from "./exceptions.ts";
@@ -113,9 +114,12 @@ test.each(["json", "yaml"] as const)("a state survives get and update as %s", as
   const law = fc.property(longId, anyText, anyText, async (id, text, field) => {
     const state = `{"id":${id},"p":1.10,"v":${json(text)},"a":[{${json(field)}:[${json(text)}]}]}`;
     const file = Buffer.from(
-      escapeControls(`${await formatState(Buffer.from(state), type)}`, "\n\t"),
+      escapeControls(
+        (await Array.fromAsync(formatState(Buffer.from(state), type))).join(""),
+        "\n\t",
+      ),
     );
-    expect(Buffer.from(await compactInput(file, type, "state")).toString()).toBe(state);
+    expect(Buffer.from(await readAll(compactInput(file, type, "state"))).toString()).toBe(state);
   });
   await fc.assert(law, runs);
 });

@@ -43,15 +43,19 @@ export function hasToken(argument: string | undefined, { typed, env }: ConnectIn
   return false;
 }
 
+/** Far more than a token has. */
+const tokenBytesMax = 64 * 1024;
+
 /** A token from the argument, else from `LOCKD_TOKEN`, else from stdin. @throws UsageError */
 export async function tokenInput(argument: string | undefined, env: NodeJS.ProcessEnv) {
   const { parseToken } = await import("../../security/token.ts");
   const provided = argument ?? (env.LOCKD_TOKEN || "-");
   if (provided !== "-") return parseToken(provided);
   const { ask, canAsk } = await import("../../../../cli/input/prompt.ts");
-  const { buffer } = await import("node:stream/consumers");
-  const { fileText } = await import("../../../../cli/input/input-text.ts");
-  const entered = canAsk() ? await ask("Token:") : fileText(await buffer(process.stdin), "stdin");
+  const { limitedText } = await import("../../../../cli/input/input-text.ts");
+  const entered = await (canAsk()
+    ? ask("Token:")
+    : limitedText(process.stdin, "stdin", tokenBytesMax));
   if (entered.trim() !== "") return parseToken(entered);
   throw new UsageError(
     "give the token of lockd tc invite: as argument, in LOCKD_TOKEN or on stdin",

@@ -1,5 +1,7 @@
 /** Applies mutations to a document in memory or to a stream. */
+
 import { failure, LockdConfigError } from "../../../../api/errors.ts";
+import { limitSize, readAll, slicesOf } from "../../../../platform/bytes/chunks.ts";
 import { compactJson, JsonCompactor, JsonSyntaxError } from "../../../../platform/json/compact.ts";
 import { CompiledMutations } from "./compile-mutations.ts";
 import { fileString, type OpenFile } from "./file-value.ts";
@@ -114,31 +116,12 @@ export function readsTwice(mutations: readonly Mutation[]): boolean {
 
 async function reopenable(source: DocumentSource, opensTwice: boolean) {
   if (typeof source === "function") return source;
-  if (source instanceof Uint8Array) return () => slices(source);
+  if (source instanceof Uint8Array) return () => slicesOf(source);
   if (!opensTwice) return () => source;
-  const held = await bufferStream(source);
-  return () => slices(held);
-}
-
-async function bufferStream(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
-  const chunks: Uint8Array[] = [];
-  let bytes = 0;
-  for await (const chunk of source) {
-    bytes += chunk.length;
-    if (bytes > bufferedStreamBytesMax) {
-      const message = "such a large document must be given as a function that opens its stream";
-      throw new LockdConfigError("invalid_option", message);
-    }
-    chunks.push(Buffer.from(chunk));
-  }
-  return Buffer.concat(chunks);
-}
-
-/** Splits a buffer so that the work on it yields between chunks. */
-async function* slices(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  for (let from = 0; from < bytes.length; from += synchronousBytesMax) {
-    yield bytes.subarray(from, from + synchronousBytesMax);
-  }
+  const message = "such a large document must be given as a function that opens its stream";
+  const tooLarge = () => new LockdConfigError("invalid_option", message);
+  const held = await readAll(limitSize(source, bufferedStreamBytesMax, tooLarge));
+  return () => slicesOf(held);
 }
 
 async function* compacted(

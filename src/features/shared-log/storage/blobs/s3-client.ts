@@ -1,9 +1,9 @@
 /** The SDK's client for a bucket, with its credentials and its HTTP handler. */
 
 import { createHash, getFips, X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
 import tls from "node:tls";
 import { isDeepStrictEqual } from "node:util";
+import { readSmallFile } from "../../../../platform/files/small-file.ts";
 import { parsePem } from "../../../../security/pem.ts";
 import { BucketAgents, proxyFor } from "./bucket-agents.ts";
 import { NoResponseError, noResponseErrorOf } from "./request-timeouts.ts";
@@ -206,7 +206,7 @@ function certificateOptionsOf({ caBundle, refuse }: S3Location) {
   if (caBundle === undefined) return {};
   const { value: file, source } = caBundle;
   try {
-    const blocks = parsePem(readFileSync(file), file).filter(({ label }) =>
+    const blocks = parsePem(readSmallFile(file), file).filter(({ label }) =>
       /CERTIFICATE$/.test(label),
     );
     if (blocks.length === 0) throw new Error(`${file} holds no certificate`);

@@ -1,8 +1,9 @@
 /** Where an `s3://` or `aws://` URL leads, by its options, the settings and the AWS profile. */
-import { readFileSync } from "node:fs";
+
 import { failure } from "../../../../api/errors.ts";
 import { orUndefined } from "../../../../api/or-undefined.ts";
 import { encodingName, encodingOf } from "../../../../platform/bytes/text-encoding.ts";
+import { readSmallFile } from "../../../../platform/files/small-file.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { refuseGoogle } from "../../../../storage/log-url.ts";
 import type { S3Url } from "../../../../storage/store-url.ts";
@@ -117,7 +118,7 @@ function ignoredSetting(
 ): string | undefined {
   const { profile, configFilepath = "~/.aws/config", filepath = "~/.aws/credentials" } = files;
   for (const file of [configFilepath, filepath]) {
-    const encoding = orUndefined(() => encodingOf(readFileSync(file.replace(/^~/, home))));
+    const encoding = orUndefined(() => encodingOf(readSmallFile(file.replace(/^~/, home))));
     if (encoding === undefined || encoding.unitBytes === 1) continue;
     return `${file} is ignored because it is in ${encodingName(encoding)}, not UTF-8`;
   }

@@ -10,7 +10,7 @@ import { outgoingMessage } from "../../../../client/queue/queue-calls.ts";
 import { enqueueOptions } from "../../../../client/queue/queue-signatures.ts";
 import type { EnqueueOptions, Payload } from "../../../../client/queue/queue-types.ts";
 import { checkEnqueue } from "../../../../engine/queues/requests.ts";
-import { readAll } from "../../../../platform/bytes/chunks.ts";
+import { limitSize, readAll } from "../../../../platform/bytes/chunks.ts";
 import { type ClaimedRow, type OutboxRow, outboxBytesMax } from "./outbox-table.ts";
 
 const { txnId: _txnId, txnLocal: _txnLocal, ...ownEnqueue } = enqueueOptions;
@@ -50,25 +50,16 @@ export function rowOf(
   const known = Object.entries(stored).filter(([option]) => option in outboxEnqueue);
   const row = { ...target, options: JSON.stringify(Object.fromEntries(known)) };
   if (!(payload instanceof Uint8Array)) {
-    return readAll(limited(payload)).then((bytes) => ({ ...row, payload: bytes }));
+    const limited = limitSize(payload, outboxBytesMax, tooLarge);
+    return readAll(limited).then((bytes) => ({ ...row, payload: bytes }));
   }
-  checkSize(payload.length);
+  if (payload.length > outboxBytesMax) throw tooLarge();
   return { ...row, payload };
 }
 
-function checkSize(bytes: number): void {
-  if (bytes <= outboxBytesMax) return;
+function tooLarge(): Error {
   const limit = `a payload in the outbox has at most ${outboxBytesMax / 1024 / 1024} MiB`;
-  throw failure("invalid_body", `${limit}; send a larger one by tx.enqueue`);
-}
-
-async function* limited(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  let bytes = 0;
-  for await (const chunk of source) {
-    bytes += chunk.length;
-    checkSize(bytes);
-    yield chunk;
-  }
+  return failure("invalid_body", `${limit}; send a larger one by tx.enqueue`);
 }
 
 /**

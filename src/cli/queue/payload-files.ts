@@ -1,0 +1,24 @@
+/**
+ * The payload files that `lockd dequeue` names itself. A name is computed from its delivery, so a
+ * command that ends the delivery finds the file by its ids alone, and can delete no other file.
+ */
+import { createHash } from "node:crypto";
+import { unlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { AckRequest } from "../../api/queues.ts";
+
+type DeliveryIds = Pick<AckRequest, "queue" | "messageId" | "leaseId" | "fencingToken">;
+
+/** A hash, because other users can list the directory, and the ids are enough to ack. */
+export function payloadFileOf(ids: DeliveryIds, directory = tmpdir()): string {
+  const text = [ids.queue, ids.messageId, ids.leaseId, ids.fencingToken].join().toLowerCase();
+  const name = createHash("sha256").update(text).digest("hex").slice(0, 32);
+  return path.resolve(directory, `lockd-queue-${name}.bin`);
+}
+
+/** Never throws: the delivery is over, whether or not its file can be deleted. */
+export function removePayloadFile({ payloadFile }: { readonly payloadFile?: string | undefined }) {
+  if (payloadFile !== undefined) orUndefined(() => unlinkSync(payloadFile));
+}
