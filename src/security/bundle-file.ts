@@ -1,9 +1,10 @@
 /** Finds and reads bundle files. The readers throw `invalid_bundle`. */
-import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { LockdConfigError, refuseSecret } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { homeDirectory } from "../platform/files/home-directory.ts";
+import { readSmallFile } from "../platform/files/small-file.ts";
 import {
   certificatesIn,
   chainHeaders,
@@ -15,9 +16,6 @@ import {
 import { kindOf } from "./certificate.ts";
 import { formatPem, invalidBundle, parsePem } from "./pem.ts";
 import { filesOfBundle, isSeparate } from "./separate-files.ts";
-
-/** Room for half a million revoked serials; a larger file was named by mistake. */
-const bundleBytesMax = 16 * 1024 ** 2;
 
 /**
  * Advice for a missing CA file. A second CA would be a mistake: servers do not trust its clients.
@@ -53,8 +51,7 @@ export function readBundleFile(file: string, kind: "ca" | "server" | "client"): 
 /** `what` names the file in errors, and `ifMissing` ends one. @throws invalid_bundle */
 export function readPemFile(file: string, what: string, ifMissing = ""): Buffer {
   try {
-    if (statSync(file).size > bundleBytesMax) throw new Error("it is too large to be one");
-    return readFileSync(file);
+    return readSmallFile(file);
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
     const problem = code === "ENOENT" ? `not found${ifMissing}` : `cannot be read: ${message}`;

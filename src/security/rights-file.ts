@@ -6,12 +6,13 @@
  *     spiffe://example.org/shop/worker  orders=rw results=w
  *     dns:locks-1.example.org           server
  */
-import { readFileSync } from "node:fs";
+
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { withoutKeys } from "../api/secrets.ts";
 import { reasonOf } from "../api/usage-error.ts";
 import { readText } from "../platform/bytes/text-encoding.ts";
+import { readSmallFile } from "../platform/files/small-file.ts";
 import { altNamesOf, rolesOf } from "./certificate.ts";
 import {
   type Claims,
@@ -42,7 +43,7 @@ export interface RightsTable {
 /** A missing file is an error: it must not pass for an empty table. @throws invalid_bundle */
 export function readRightsFile(file: string): RightsTable {
   try {
-    const text = readText(readFileSync(file), file);
+    const text = readText(readSmallFile(file), file);
     const lines = text.split(/\r\n?|\n/);
     const noneAt = lines.findIndex((line) => /^\s*none\s*(#.*)?$/.test(line));
     const entries = lines.flatMap((line, at) => (at === noneAt ? [] : entryIn(line, at + 1)));

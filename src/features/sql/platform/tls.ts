@@ -1,5 +1,5 @@
 /** `sslmode` and the files of certificates, read as libpq reads them. */
-import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { isIP } from "node:net";
 import path from "node:path";
 import tls, { type ConnectionOptions, type SecureVersion } from "node:tls";
@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { refuseSecret } from "../../../api/errors.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { UsageError, unreadableFile } from "../../../api/usage-error.ts";
+import { readSmallFile } from "../../../platform/files/small-file.ts";
 import type { Options } from "../../../platform/postgres-options.ts";
 
 export type SslMode = "disable" | "prefer" | "require" | "verify-ca" | "verify-full";
@@ -101,7 +102,7 @@ function systemCas(): string[] | undefined {
 function read(name: string, file: string): Buffer {
   refuseSecret(file, `the path in ${name}`);
   try {
-    return readFileSync(file);
+    return readSmallFile(file);
   } catch (error) {
     throw unreadableFile(`${name} ${file}`, error);
   }
