@@ -302,6 +302,23 @@ test.for<[string, string[], object?]>([
   expect(leaks).toEqual([]);
 });
 
+test("a config file with an error in the line of a secret", async () => {
+  const values = [`"${mark}`, `*${mark}`, `!${mark}!a b`, `|${mark}`, `"\\U${mark}"`, `{${mark}`];
+  const lines = [...values, `${mark}: a: b`, `[a] ${mark}`].map((value) => `azure-key: ${value}`);
+  for (const line of [...lines, `LOCKD_AZURE_KEY=${mark}`, `%${mark}\n---`, `azure-key:${mark}`]) {
+    const env = { LOCKD_CONFIG: fileWith(`${line}\n`) };
+    for (const id of ["config:show", "serve"]) search(line, await run([id], env));
+  }
+  expect(leaks).toEqual([]);
+});
+
+test("a file of contexts with an error beside a password", async () => {
+  const file = fileWith(`{ "a": ["postgres://app@db/shop?password=${mark}",] }`, "contexts.json");
+  const output = await run(["context:list"]).finally(() => rmSync(file));
+  expect(output).toContain("holds no contexts");
+  expect(output).not.toContain(mark);
+});
+
 const endpoints = `https://${closed}`;
 const tlsPaths = { tlsCertPath: good, tlsKeyPath: good, tlsCaPath: good };
 const disk = `disk://${directory}/library`;

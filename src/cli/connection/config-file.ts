@@ -52,7 +52,7 @@ function configText(file: string, mustExist: boolean): string | undefined {
 }
 
 async function parseConfig(file: string, text: string): Promise<Record<string, unknown>> {
-  const { parseYaml } = await import("../input/yaml-json.ts");
+  const { parseYaml, yamlProblem } = await import("../input/yaml-json.ts");
   const { yaml, document } = await parseYaml(text, `the config file ${file}`);
   yaml.visit(document, {
     // Keep the text of `namespace: 2024.10`; as a number it would become 2024.1.
@@ -65,7 +65,7 @@ async function parseConfig(file: string, text: string): Promise<Record<string, u
   try {
     parsed = document.toJS();
   } catch (error) {
-    throw new UsageError(`the config file ${file} is not YAML: ${reasonOf(error)}`, error);
+    throw new UsageError(`the config file ${file} is not YAML: ${yamlProblem(error)}`);
   }
   if (parsed === null || parsed === undefined) return {};
   if (typeof parsed !== "object" || Array.isArray(parsed)) {

@@ -76,7 +76,9 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
   try {
     return parseContexts(JSON.parse(text));
   } catch (error) {
-    throw new UsageError(`${file} holds no contexts: ${reasonOf(error)}`, error);
+    // JSON's parser quotes the text around a fault, which may be part of a password.
+    const reason = reasonOf(error).replace(/, \.*".* is not valid JSON$/, "");
+    throw new UsageError(`${file} holds no contexts: ${reason}`);
   }
 }
 
