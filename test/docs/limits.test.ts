@@ -20,9 +20,10 @@ an idempotency key | engine/keys/leases/grant idempotencyKeyLengthMax
 the TTL of a lease or delivery | engine/limits leaseTtlSecondsMaxDefault
 a state | engine/limits jsonBytesMaxDefault
 nesting of a state | engine/limits jsonDepthMax
+YAML | cli/input/yaml-json yamlBytesMax tokensMax
 aliases in YAML input | cli/input/yaml-json aliasesMax aliasedLengthMax
 the body and the result | engine/limits jsonBytesMaxDefault
-the body of a mutate | server/endpoints/keys mutateBodyBytesMax
+the body of a mutate | api/bodies mutateBodyBytesMax
 one stored record | ports/store recordBytesMax
 attachments of a key | engine/keys/attachments/stage-attachment attachmentsPerKeyMax
 an attachment | engine/keys/attachments/engine-attachments attachmentBytesMaxDefault
@@ -30,6 +31,9 @@ the name of an attachment | engine/keys/attachments/engine-attachments attachmen
 its content type | engine/keys/attachments/engine-attachments attachmentTypeLengthMax
 the name of a queue | api/names queueBytesMax
 a text that .lockd subscribe. | cli/queue/receive textBytesMax
+a line that .lockd subscribe. | cli/queue/receive wholeLineBytesMax
+a line of .enqueue | cli/input/input-text lineBytesMax
+the payload of a schedule | api/schedules schedulePayloadBytesMax
 the attributes of a message | engine/queues/requests attributesBytesMax
 the attributes of a schedule | engine/queues/schedules scheduleAttributesBytesMax
 the content type of a message | engine/queues/requests contentTypeLengthMax
@@ -78,6 +82,10 @@ locks and tasks | features/mcp/agent holdingsMax
 a note | features/mcp/notes noteBytesMax
 text that a result quotes | features/mcp/results quotedTextMax
 locks that | features/mcp/overview shownLocksMax
+a bundle | platform/files/small-file bytesMax
+the token of an invitation | features/islands/cli/setup/setup-flags tokenBytesMax
+a statement of | runner/sql/sql-socket requestBytesMax
+the document of | features/query/cli/mutations documentBytesInMemory
 any text field in the body | server/limits textLengthMax
 any list field | server/limits listItemsMax
 the JSON body of a lease | server/limits bodyBytesMaxDefault
