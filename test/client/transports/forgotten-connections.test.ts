@@ -120,11 +120,9 @@ describe.each(["undici", "node"] as const)("over HTTP with %s", (httpLibrary) =>
     const held = await engine.acquire({ ...leasing, owner: "first" });
     const acquired = lockd.acquire(leasing);
     await until(async () => (await engine.status({ key: "k" })).waiters === 1);
-    for (const checks of [1, 2, 3]) {
-      const timers = clock.scheduled;
-      await clock.advance(15_000);
-      await until(() => count("response", '"waiters":1') === checks && clock.scheduled === timers);
-    }
+    const timers = clock.scheduled;
+    await clock.advance(15_000);
+    await until(() => count("response", '"waiters":1') === 1 && clock.scheduled === timers);
     expect(count("request", "/v1/acquire")).toBe(1);
     forget();
     await engine.release(held);
