@@ -1,8 +1,5 @@
 /** The bytes of a state, payload or attachment, in one piece or as a stream. */
 
-/** Limit of a mutate's body if json-max is higher: it is parsed as one string. */
-export const mutateBodyBytesMax = 256 * 1024 * 1024;
-
 /** Input bytes. A stream is read once. */
 export type BodyIn = Uint8Array | AsyncIterable<Uint8Array>;
 

@@ -23,7 +23,7 @@ nesting of a state | engine/limits jsonDepthMax
 YAML | cli/input/yaml-json yamlBytesMax tokensMax
 aliases in YAML input | cli/input/yaml-json aliasesMax aliasedLengthMax
 the body and the result | engine/limits jsonBytesMaxDefault
-the body of a mutate | api/bodies mutateBodyBytesMax
+the body of a mutate | server/endpoints/keys mutateBodyBytesMax
 one stored record | ports/store recordBytesMax
 attachments of a key | engine/keys/attachments/stage-attachment attachmentsPerKeyMax
 an attachment | engine/keys/attachments/engine-attachments attachmentBytesMaxDefault

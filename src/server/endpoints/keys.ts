@@ -1,7 +1,6 @@
 /** The hand-written endpoints for leases and states. */
 
 import { anyNamespace } from "../../api/access.ts";
-import { mutateBodyBytesMax } from "../../api/bodies.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { AcquireRequest, Lockd, UpdateResult } from "../../api/lockd.ts";
@@ -100,6 +99,9 @@ async function leaseRequest<Request>(
     throw error;
   }
 }
+
+/** Limit of a mutate's body if json-max is higher: it is parsed as one string. */
+const mutateBodyBytesMax = 256 * 1024 * 1024;
 
 const metadataBodyBytesMax = 4096;
 

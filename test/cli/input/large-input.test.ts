@@ -69,7 +69,7 @@ test.each([
 test("a token and mutations stop at their limits", async () => {
   pipeIn(endless("a", 1));
   await expect(tokenInput("-", {})).rejects.toThrow("stdin is larger than 65536 bytes");
-  pipeIn(endless("/a=", 256));
+  pipeIn(endless("/a=", 100));
   await expect(readMutations([], { file: "-" }, "refuse")).rejects.toMatchObject({
     code: "document_too_large",
   });

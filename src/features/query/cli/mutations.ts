@@ -1,6 +1,6 @@
 /** Parses mutations from the command line and applies them locally. */
 import { existsSync } from "node:fs";
-import { chunksOf, mutateBodyBytesMax } from "../../../api/bodies.ts";
+import { chunksOf } from "../../../api/bodies.ts";
 import { failure } from "../../../api/errors.ts";
 import type { CasConditions, LeaseAddress, UpdateResult } from "../../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../../api/lockd.ts";
@@ -37,9 +37,10 @@ export async function readMutations(
 ): Promise<MutationInput> {
   if (file === undefined) return mutationWords([...words, data], files, ", or -f - for stdin");
   const { name, stream } = commandInput(file);
-  const text = await limitedText(stream(), name, mutateBodyBytesMax, () =>
-    failure("document_too_large", `${name} has more than ${mutateBodyBytesMax} bytes of mutations`),
-  );
+  const { jsonBytesMaxDefault } = await import("../../../engine/limits.ts");
+  const detail = `${name} has more than 100 MiB of mutations; split them, or use lockd update`;
+  const tooLarge = (): Error => failure("document_too_large", detail);
+  const text = await limitedText(stream(), name, jsonBytesMaxDefault, tooLarge);
   // Lines that end in CR alone would all become the value of the first mutation.
   const lines = text.includes("\n") ? text : text.replaceAll("\r", "\n");
   return mutationWords([...words, data, lines], files);
