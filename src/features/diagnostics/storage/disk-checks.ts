@@ -5,7 +5,7 @@ import { statSync } from "node:fs";
 import { readFile, rename, stat, writeFile } from "node:fs/promises";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import Database from "better-sqlite3";
+import type Database from "better-sqlite3";
 import { lockHolderAdvice } from "../../../api/lock-holder-advice.ts";
 import {
   brokenLocksAdvice,
@@ -17,6 +17,7 @@ import {
   whyUnreliableForSqlite,
 } from "../../../platform/files/file-systems.ts";
 import { holderText, lockHolderOf } from "../../../platform/files/lock-holder.ts";
+import { openSynced } from "../../../platform/files/private-database.ts";
 import { syncDirectory } from "../../../platform/files/replace-file.ts";
 import { codeOf, retryWhileBusy, storeFailureOf } from "../../../platform/files/sqlite-failure.ts";
 import { otherLocks } from "../../../platform/text.ts";
@@ -176,7 +177,7 @@ function checkDatabase(file: string): number {
     const lacksSharedMemory =
       sizeOrZero(`${file}-shm`) === 0 && diskSpaceOf(path.dirname(file)).freeBytes < heldBytesMin;
     const isFull = lacksSharedMemory || !hasFreeSpace(file, freeBytesMin);
-    db = new Database(file, { readonly: !isFull, timeout: busyMs });
+    db = openSynced(file, { readonly: !isFull, timeout: busyMs });
     // Exclusive locking needs no shared memory, for which a full disk may have no space.
     if (isFull) db.pragma("locking_mode = EXCLUSIVE");
     const opened = db;
