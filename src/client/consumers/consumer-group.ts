@@ -3,6 +3,7 @@ import { atCaller } from "../arguments/checked-calls.ts";
 import { withoutNulls } from "../arguments/copies.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
+import { checkedNamespace } from "../calls/client-options.ts";
 import { backoffOptions, call, type OptionKinds } from "../calls/signatures.ts";
 import { type InternalClient, internalsOf } from "../client.ts";
 import { consumeOptions } from "../queue/queue-signatures.ts";
@@ -21,7 +22,7 @@ import { checkRetryDelay } from "./job-failures.ts";
 const consumerOptions = {
   queue: "text",
   name: "text",
-  namespace: "namespace",
+  namespace: "text",
   withState: "flag",
   handler: "function",
   settle: "text",
@@ -141,6 +142,7 @@ function checkConfigs(configs: readonly ConsumerConfig[]): readonly ConsumerConf
     if (settle !== "auto" && settle !== "manual") {
       throw invalidOption(`settle of the consumer of "${queue}" must be "auto" or "manual"`);
     }
+    if (typeof config.namespace === "string") checkedNamespace(config.namespace);
     checkRetryDelay(config);
   }
   return configs;
