@@ -100,6 +100,16 @@ describe("transient faults", () => {
     expect(blob).toMatchObject({ bytes: Buffer.from("ho"), size: 5 });
   });
 
+  it("takes no other range than the one that it asked for", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    const headers = { "last-modified": new Date().toUTCString(), "content-range": "bytes 0-1/5" };
+    s3.before = () => ({ status: 206, headers, body: "wh" });
+    expect((await blobs.get("log/1", { from: 0, length: 2 })).blob?.size).toBe(5);
+    await expect(blobs.get("log/1", { from: 1, length: 2 })).rejects.toMatchObject({
+      kind: "unavailable",
+    });
+  });
+
   it("tells an error from an object that looks like one", async (context) => {
     const { s3, blobs } = await bucket(context);
     const body = "<Error><Code>InternalError</Code></Error>";
