@@ -43,6 +43,14 @@ test("an empty directory is no store, until a first command has made it one", as
   expect((await runLine("queue:ls", store)).stdout).toContain("jobs");
 });
 
+test.each(["acquire k", "schedule:add nightly @daily --queue jobs -d x", "dequeue jobs --no-wait"])(
+  "`%s` begins a store that is missing",
+  async (line) => {
+    const { stderr } = await runLine(line, `disk://${at("../new")}`);
+    expect(existsSync(at("../new/lockd.db")), stderr).toBe(true);
+  },
+);
+
 test("any command creates the default store, however it is spelled, and one in memory", async () => {
   for (const store of [`disk://${at("store")}/`, "mem://"]) {
     expect(await runLine("status k", store)).toMatchObject({ code: 0, stderr: "" });
