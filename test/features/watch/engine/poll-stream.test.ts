@@ -118,3 +118,14 @@ test("the end of a stream does not wait for a long pause", async () => {
   stopping.abort();
   expect((await next).done).toBe(true);
 });
+
+test("a watch of all keys that continues from an event is told that it has missed some", async () => {
+  const { engine } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
+  onTestFinished(() => engine.close());
+  const kinds: string[] = [];
+  for await (const { kind } of await engine.observation.changes({ after: "earlier.7" })) {
+    kinds.push(kind);
+    if (kind === "ready") break;
+  }
+  expect(kinds).toEqual(["missed", "ready"]);
+});
