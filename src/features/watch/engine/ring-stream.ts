@@ -143,6 +143,8 @@ export class RingStream {
   async *#scan(): AsyncGenerator<ChangeEvent> {
     const { clock, filter, ended } = this.#deps;
     if (!filter.followsStates) return yield this.#ready();
+    // A state that was sent before is left out, so its absence must not be read as a removal.
+    const isComplete = this.#sent.size === 0;
     for await (const page of filteredRecords(this.#deps, filter)) {
       for (const { name, record } of page) {
         if (ended()) return;
@@ -153,7 +155,7 @@ export class RingStream {
         yield { id: scanEventId, ...change, coalesced: true };
       }
     }
-    yield { ...this.#ready(), coalesced: true };
+    yield { ...this.#ready(), ...(isComplete && { coalesced: true }) };
   }
 
   /** False when this version or a newer one was sent; remembers it otherwise. */

@@ -8,6 +8,7 @@ import {
   recordName,
 } from "../../../../src/engine/keys/key-record.ts";
 import { encodeRecord } from "../../../../src/engine/keys/record-codec.ts";
+import { KnownStates } from "../../../../src/features/watch/client/known-states.ts";
 import { checkChanges } from "../../../../src/features/watch/engine/change-filter.ts";
 import {
   recordChanges,
@@ -125,6 +126,18 @@ test("a reader of keys gets every state again that it may have missed, none twic
   await turn();
   await fixture.commit("often");
   expect(await next).toMatchObject([{ kind: "state_committed", key: "often", version: 10 }]);
+});
+
+test("a watch that falls behind does not take an unchanged key for removed", async () => {
+  const fixture = new Fixture(4);
+  await fixture.commit("unchanged");
+  const known = new KnownStates({ prefix: "" });
+  const stream = fixture.stream({ prefix: "", fromVersion: 0 });
+  const news = async (count: number) =>
+    (await take(stream, count)).flatMap((event) => [...known.news(event)]).map(({ kind }) => kind);
+  expect(await news(2)).toEqual(["ready"]);
+  for (let n = 0; n < 9; n += 1) await fixture.commit("often");
+  expect(await news(3)).toEqual(["missed", "state_committed", "ready"]);
 });
 
 test("resuming after an event in the ring repeats and omits nothing", async () => {
