@@ -66,7 +66,9 @@ export function followChanges(
     const hasEnded = error instanceof StreamEnded;
     const isRetryable = error instanceof LockdApiError && errorEntry(error.code)?.retryable;
     const isWorthwhile = wasOpen && (hasEnded || isRetryable || isTransient(error));
-    if (signal.aborted || !isWorthwhile) return giveUp(error);
+    // A server can be restarted on a store that has replaced its own, but this process cannot.
+    const isReplaced = error instanceof LockdApiError && error.code === "store_replaced";
+    if (signal.aborted || !isWorthwhile || (isReplaced && !error.endpoint)) return giveUp(error);
     onInterruption?.(hasEnded ? undefined : error);
     interruptions += 1;
     return retryAfter(followPauseMs(interruptions));

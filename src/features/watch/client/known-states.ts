@@ -10,11 +10,16 @@ import type { ChangeEvent, ChangesRequest } from "../../../api/observation.ts";
 /** Keys whose state is remembered; beyond that, duplicates are possible. */
 const knownKeysMax = 100_000;
 
-type KnownState = Pick<ChangeEvent, "namespace" | "key" | "version" | "stateEtag">;
+interface KnownState extends Pick<ChangeEvent, "namespace" | "key" | "version" | "stateEtag"> {
+  /** The last reading of the store that has found the key. */
+  readonly reading: number;
+  /** True if the state was found at the start, and has not been reported. */
+  readonly isSilent: boolean;
+}
 
 export class KnownStates {
-  /** By namespace and key. `reading` is the last reading of the store that has found the key. */
-  readonly #states = new Map<string, KnownState & { readonly reading: number }>();
+  /** By namespace and key. */
+  readonly #states = new Map<string, KnownState>();
   #reading = 0;
   /** Until the watch is ready, the versions up to this one are remembered without an event. */
   #silentUpTo: number;
@@ -45,12 +50,15 @@ export class KnownStates {
     const name = `${namespace}/${key}`;
     const known = this.#states.get(name);
     // A stream that is resumed may send the commits that a reading has already shown.
-    if (!coalesced && version <= (known?.version ?? 0)) return false;
+    if (!coalesced && version < (known?.version ?? 0)) return false;
+    const isSame = version === known?.version && stateEtag === known.stateEtag;
+    // The first reading may have found a commit from after the start, whose own event follows.
+    const isSilent = known ? isSame && known.isSilent && !!coalesced : version <= this.#silentUpTo;
     if (known !== undefined || this.#states.size < knownKeysMax) {
-      this.#states.set(name, { namespace, key, version, stateEtag, reading: this.#reading });
+      const reading = this.#reading;
+      this.#states.set(name, { namespace, key, version, stateEtag, reading, isSilent });
     }
-    if (known === undefined) return version > this.#silentUpTo;
-    return version !== known.version || stateEtag !== known.stateEtag;
+    return !isSilent && (!isSame || known.isSilent);
   }
 
   /** Removals for the keys that a whole reading has not found. */

@@ -120,10 +120,12 @@ export class RingStream {
     else if (after !== undefined && after !== scanEventId) yield this.#missed(undefined);
     if (resumed === undefined && (after ?? fromVersion) !== undefined) yield* this.#scan();
     else yield this.#ready();
+    let hasMissed = false;
     while (!ended()) {
       const passed = ring.tail - this.#position;
       if (passed > 0) {
         this.#position = ring.tail;
+        hasMissed = true;
         yield this.#missed(passed);
         yield* this.#scan();
       } else if (this.#position === ring.head) {
@@ -133,7 +135,9 @@ export class RingStream {
         this.#position += 1;
         if (change === undefined || !matches(filter, change)) continue;
         const { namespace, key, version } = change;
-        const repeats = isStateChange(change) && !this.#markSent(namespace, key, version);
+        // A client takes what the first scan shows for old states, so a commit is sent all the same.
+        const repeats =
+          isStateChange(change) && !this.#markSent(namespace, key, version, !hasMissed);
         if (!repeats) yield { id: ring.idBefore(this.#position), ...change };
       }
     }
@@ -158,12 +162,12 @@ export class RingStream {
     yield { ...this.#ready(), ...(isComplete && { coalesced: true }) };
   }
 
-  /** False when this version or a newer one was sent; remembers it otherwise. */
-  #markSent(namespace = "", key = "", version = 0): boolean {
+  /** False when a newer version was sent, or this one unless it `mayRepeat`; else remembers it. */
+  #markSent(namespace = "", key = "", version = 0, mayRepeat = false): boolean {
     if (!this.#deps.filter.followsStates) return true;
     const name = recordName(namespace, key);
     const sent = this.#sent.get(name);
-    if (sent !== undefined && sent >= version) return false;
+    if (sent !== undefined && (mayRepeat ? sent > version : sent >= version)) return false;
     if (sent !== undefined || this.#sent.size < sentKeysMax) this.#sent.set(name, version);
     return true;
   }

@@ -1,5 +1,6 @@
 /** What a watch reports when its engine is restarted, or its store goes back. */
 import { describe, expect, onTestFinished, test } from "vitest";
+import { failure } from "../../../../src/api/errors.ts";
 import type { ChangesRequest, Observation } from "../../../../src/api/observation.ts";
 import type { Engine } from "../../../../src/engine/engine.ts";
 import { tokenJumpMin } from "../../../../src/engine/records/store-mark.ts";
@@ -39,9 +40,11 @@ class Site {
   }
 
   /** Returns a function that gives the events of states since its last call. */
-  watch(request: ChangesRequest): () => Promise<readonly string[]> {
+  watch(request: ChangesRequest, first?: Observation["changes"]): () => Promise<readonly string[]> {
     const over = new AbortController();
-    const changes: Observation["changes"] = (...call) => this.engine.observation.changes(...call);
+    const prepared = [first];
+    const changes: Observation["changes"] = (...call) =>
+      prepared.pop()?.(...call) ?? this.engine.observation.changes(...call);
     const options = { clock: this.clock, signal: over.signal };
     const lines: string[] = [];
     const follow = async (): Promise<void> => {
@@ -146,6 +149,40 @@ describe.each([
   });
 });
 
+test("a commit after the start is reported once, also if the first reading finds it", async () => {
+  const site = new Site(true);
+  const { engine } = site;
+  await save(engine, "old");
+  async function changes(request: ChangesRequest) {
+    const stream = await engine.observation.changes(request);
+    await save(engine, "early");
+    return stream;
+  }
+  const news = site.watch({ prefix: "" }, changes);
+  expect(await news()).toEqual(["committed early 1"]);
+  await site.restart();
+  expect(await news()).toEqual([]);
+});
+
+test("a watch waits for a server whose store was replaced, but ends if its own was", async () => {
+  const { engine, clock } = testEngine();
+  const endpoints = ["http://locks", undefined];
+  let opened = 0;
+  async function changes(request: ChangesRequest) {
+    opened += 1;
+    if (opened > 1) throw failure("store_replaced", "gone", { endpoint: endpoints.shift() });
+    const stream = await engine.observation.changes(request);
+    await stream.close();
+    return stream;
+  }
+  const { signal } = new AbortController();
+  const events = followChanges({ changes } as Observation, { key: "k" }, { clock, signal });
+  const ended = Array.fromAsync(events).catch((error: unknown) => error);
+  await clock.advance(60_000);
+  expect(opened).toBe(3);
+  expect(await ended).toMatchObject({ code: "store_replaced" });
+});
+
 test("a stream that resumes where it broke repeats no commit, and removes no key", async () => {
   const site = new Site(true);
   const { observation } = site.engine;
@@ -161,9 +198,6 @@ test("a stream that resumes where it broke repeats no commit, and removes no key
     }
   }
   const broken = { close: first.close, [Symbol.asyncIterator]: untilReady };
-  const { engine } = site;
-  site.engine = { observation: { changes: async () => broken } } as unknown as Engine;
-  const news = site.watch({ prefix: "", fromVersion: 0 });
-  site.engine = engine;
+  const news = site.watch({ prefix: "", fromVersion: 0 }, async () => broken);
   expect(await news()).toEqual(["committed a 1", "committed b 2"]);
 });
