@@ -108,7 +108,7 @@ export function postgresUrl(text: string, refuse: Refuse, wrongOption: OptionChe
   const form = "postgres://user@host[:port]/database";
   const url = orUndefined(() => parsePostgresUrl(text.trim(), "a store"));
   if (url === undefined) {
-    throw refuse(`write ${form}, and in a password @ / ? # % as %40 %2F %3F %23 %25`);
+    throw refuse(`write ${form}, and in a password @ / ? # % & as %40 %2F %3F %23 %25 %26`);
   }
   const options = url.searchParams;
   const wrong = wrongOption(url, ["dbname", "schema", "prefix"]);

@@ -21,7 +21,7 @@ import {
   stat,
   utimes,
 } from "../platform/files/mount-files.ts";
-import { type Mount, mountOf, resolvedPath } from "../platform/files/mounts.ts";
+import { mountOf, resolvedPath } from "../platform/files/mounts.ts";
 import { shellWord } from "../platform/text.ts";
 import { logDirectoryOf } from "./disk/directory-layout.ts";
 
@@ -130,20 +130,22 @@ async function readMarker(file: string, directory: string): Promise<Marker | und
 /** Records that the directory holds a store. Never fails. */
 async function markStore(directory: string, kind: StoreKind): Promise<void> {
   const config = orUndefined(() => knownConfigDirectory(process.env));
-  if (kind === "sqlite" && (await isOnSameDevice(directory, config ?? "/"))) return;
+  if (kind === "sqlite" && (await isOnSameDevice(directory, "/"))) return;
   const [mount, home] = await Promise.all(
     [directory, config].map((one) => (one ? mountOf(one).catch(() => undefined) : undefined)),
   );
   if (mount === undefined) return;
-  // A mount that holds the config directory too takes the markers with it.
-  const isApart = mount.device !== home?.device && mount.point !== "/";
-  const isLasting = mount.trait !== "memory" && mount.trait !== "container";
-  if (kind === "sqlite" && !(isApart && isLasting)) return;
-  const mountPoint = isApart || mount.trait === "network" ? mount.point : "/";
+  const isVolume = mount.point !== "/" && mount.trait !== "memory" && mount.trait !== "container";
+  if (kind === "sqlite" && !isVolume) return;
+  const hasConfig = mount.device === home?.device;
+  const mountPoint = isVolume || !hasConfig ? mount.point : "/";
+  // The config directory may be absent together with the store.
+  const isConfigAtRisk = home?.trait === "network" || (isVolume && hasConfig);
   const store = { directory: await resolvedPath(directory), kind, mountPoint };
   const names = await namesOf(directory);
   const isNetworkLog = kind === "log" && mount.trait === "network";
-  for (const place of placesToMark(config, home)) {
+  const own = config === undefined || isConfigAtRisk ? [] : [userDirectory(config)];
+  for (const place of [...own, machineDirectory()]) {
     try {
       return await writeMarkers({ place, names }, store, isNetworkLog);
     } catch {
@@ -156,12 +158,6 @@ async function markStore(directory: string, kind: StoreKind): Promise<void> {
 async function isOnSameDevice(directory: string, other: string): Promise<boolean> {
   const stats = await Promise.all([stat(directory), stat(other)]).catch(() => undefined);
   return stats !== undefined && stats[0].dev === stats[1].dev;
-}
-
-/** A config directory on a network mount may be absent together with the store. */
-function placesToMark(config: string | undefined, home: Mount | undefined): string[] {
-  if (config === undefined || home?.trait === "network") return [machineDirectory()];
-  return [userDirectory(config), machineDirectory()];
 }
 
 async function writeMarkers(
