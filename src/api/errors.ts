@@ -1,5 +1,5 @@
 import { type ErrorCode, errorEntry, errorRegistry } from "./error-registry.ts";
-import { isSecret } from "./secrets.ts";
+import { isSecret, withoutKeys } from "./secrets.ts";
 
 /** Details that any lockd error may carry besides its code and message. */
 export interface LockdErrorDetails {
@@ -184,6 +184,11 @@ export class LockdTimeoutError extends LockdError {
 /** An option or argument is invalid; no request was made. */
 export class LockdConfigError extends LockdError {
   override readonly name = "LockdConfigError";
+
+  /** Its message quotes settings, and a program may log it whole. */
+  constructor(code: string, message: string, details?: LockdErrorDetails) {
+    super(code, withoutKeys(message), details);
+  }
 }
 
 /** Errors quote paths and addresses, so a secret is refused as one. @throws invalid_option */

@@ -190,6 +190,11 @@ export function parseFailure(error: unknown, command: string): unknown {
   const first =
     missingArguments(failed) ??
     failed.message
+      // A stray word may have several lines, as a key has.
+      .replace(
+        /(?<=^(?:Unexpected argument|Nonexistent flag)s?: ).*?(?=\nSee more help|$)/s,
+        shownWords,
+      )
       .split("\n")
       .map((line) => line.trim())
       .filter(
@@ -224,7 +229,6 @@ function missingArguments({ message, args = [] }: OclifParseError): string | und
 /** Rephrases oclif's messages in lockd's style. */
 function rephrase(line: string): string {
   return line
-    .replace(/(?<=^(?:Unexpected argument|Nonexistent flag)s?: ).*/s, shownWords)
     .replace(/^Missing required flag (\S+)$/, "--$1 is required")
     .replace(/^Nonexistent flag: /, "unknown flag ")
     .replace(/^Nonexistent flags: /, "unknown flags ")

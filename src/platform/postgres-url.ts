@@ -38,7 +38,7 @@ function parsed(text: string): URL | undefined {
   if (url === null) return undefined;
   // These show that a character of the password has cut it in two.
   const afterHost = [url.pathname, ...url.searchParams.keys()].join();
-  if (afterHost.includes("@") || text.includes("#")) return undefined;
+  if (afterHost.includes("@") || /#|password=[^&]*&[^=&]+(&|$)/.test(text)) return undefined;
   const escaped = [url.username, url.password, url.hostname, url.pathname].join();
   if (orUndefined(() => decodeURIComponent(escaped)) === undefined) return undefined;
   if (url.hostname !== noHost) return url;

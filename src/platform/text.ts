@@ -33,8 +33,13 @@ export function spanText(ms: number): string {
 
 /** Masks keys, tokens, and the credentials of URLs and flags, in a text that may quote user input. */
 export function withoutSecrets(text: string): string {
+  return withoutCredentials(withoutKeys(text));
+}
+
+/** Masks the credentials of URLs and flags. */
+export function withoutCredentials(text: string): string {
   return (
-    withoutKeys(text)
+    text
       // PostgreSQL's user is no secret, and its password may contain any character.
       .replace(/\bpostgres(?:ql)?:\/\/\S*/gi, (url) =>
         shownPostgresUrl(url) === url ? url : url.replace(/^(\w+:\/\/[^:]*:).*@/, "$1***@"),
@@ -45,6 +50,7 @@ export function withoutSecrets(text: string): string {
       .replace(/\b(?:s3|aws|azure):\/\/[^\s?]*/gi, (url) => url.replace(/^(\w+:\/\/).*@/, "$1***@"))
       .replace(/(?<!postgres|postgresql)(:\/\/)[^/@\s,]*@/gi, "$1***@")
       .replace(/([?&]sas=)[^\s"']*?(?=&endpoint=|[\s"']|$)/gi, "$1***")
+      .replace(/((?:^|[?&\s"'])(?:ssl)?password=)(?:'[^']*'|[^\s&]+)/gi, "$1***")
       .replace(/(--azure-(?:key|sas-token)=)\S+/g, "$1***")
   );
 }
@@ -52,7 +58,7 @@ export function withoutSecrets(text: string): string {
 /** Stray words of a command line. A variable without quotes can split a secret into such words. */
 export function shownWords(words: string): string {
   const shown = words.replace(/(--[\w-]+)=[^\s,]*$/, "$1");
-  const isPlain = shown.split(/,? /).every((word) => /^(?!---)[\w./:-]{0,32}$/.test(word));
+  const isPlain = shown.split(/,? /).every((word) => /^(?!---)[\p{L}\w./:-]{0,32}$/u.test(word));
   return isPlain ? shown : "*** (not shown; name a file by its path, and put variables in quotes)";
 }
 

@@ -2,6 +2,7 @@
  * Plants marked secrets, mangled in every usual way, in each flag, variable, option and file that
  * takes a secret or the path of one, and searches all output for them.
  */
+import { generateKeyPairSync } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Socket } from "node:net";
 import { tmpdir } from "node:os";
@@ -48,6 +49,7 @@ const keyForms = {
   "SAS token": `sv=2024-11-04&sp=rw&sig=${mark}%3D`,
   invitation: `${closed}/c${mark.repeat(22)}`,
   "libpq string": `host=127.0.0.1 port=9 password='${mark} ${mark}'`,
+  "ODBC string": `Server=127.0.0.1;Pwd=${mark};`,
   "Azure string": `AccountName=acct;AccountKey=${accountKey};BlobEndpoint=http://${closed}`,
 };
 
@@ -60,6 +62,12 @@ const urlForms = Object.fromEntries(
       ]),
   ),
 );
+
+Object.assign(urlForms, {
+  encoded: encodeURIComponent(`postgres://app:${mark}@${closed}/shop`),
+  "without a colon": `postgres//app:${mark}@${closed}/shop`,
+  "with & in a parameter": `postgres://app@${closed}/shop?password=a&${mark}`,
+});
 
 const keyLines = [...bundle.matchAll(/KEY-----\n(?:.*: .*\n)*\n?(.{40,})/g)].map(([, one]) => one);
 
@@ -302,6 +310,21 @@ test.for<[string, string[], object?]>([
   expect(leaks).toEqual([]);
 });
 
+test.for(["P-256", "P-384", "P-521"])("a %s key of several lines as an argument", async (curve) => {
+  const { privateKey } = generateKeyPairSync("ec", { namedCurve: curve });
+  const pem = String(privateKey.export({ type: "pkcs8", format: "pem" }));
+  const lines = pem.split("\n").filter((line) => /^[^-]{20}/.test(line));
+  for (const words of [
+    ["k", pem],
+    ["k", lines.join("\n")],
+    ["k", `--config=${lines.join("")}`],
+  ]) {
+    const output = await run(["status", ...words]);
+    expect(output).toMatch(/not shown|a secret/);
+    expect(lines.filter((line) => output.includes(line))).toEqual([]);
+  }
+});
+
 test("a config file with an error in the line of a secret", async () => {
   const values = [`"${mark}`, `*${mark}`, `!${mark}!a b`, `|${mark}`, `"\\U${mark}"`, `{${mark}`];
   const lines = [...values, `${mark}: a: b`, `[a] ${mark}`].map((value) => `azure-key: ${value}`);
@@ -334,6 +357,8 @@ const options: Record<string, (value: string) => unknown> = {
   bundlePem: (bundlePem) => createClient({ endpoints, bundlePem }).close(),
   bundlePath: (bundlePath) => createClient({ endpoints, bundlePath }).close(),
   tlsKeyPath: (tlsKeyPath) => createClient({ endpoints, ...tlsPaths, tlsKeyPath }).close(),
+  serverName: (serverName) => createClient({ endpoints, ...tlsPaths, serverName }).close(),
+  namespace: (namespace) => createClient({ endpoints, namespace }).close(),
   "bundlePem of a store": (bundlePem) => openLockd({ store: disk, bundlePem }),
   clientBundle: (bundlePath) => openLockd({ store: disk, clientBundle: { bundlePath } }),
   storageKeyPath: (storageKeyPath) => openLockd({ store: disk, storageKeyPath }),

@@ -6,7 +6,8 @@ import { consumerStartTitle, placeOf } from "../../api/error-lines.ts";
 import { causeAfterStatement } from "../../api/failure-causes.ts";
 import { beginningOf, errorInfo } from "../../api/last-error.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { withoutSecrets } from "../../platform/text.ts";
+import { withoutSureKeys } from "../../api/secrets.ts";
+import { withoutCredentials } from "../../platform/text.ts";
 
 /** Errors that are looked at below a thrown one, through `cause` and `errors`. */
 const causesMax = 10;
@@ -114,7 +115,7 @@ export function shortLine(text: string): string {
 
 /** Call this before a text is cut: half a URL cannot be recognized. */
 export function masked(text: string): string {
-  return withoutSecrets(withoutPasswords(text));
+  return withoutCredentials(withoutSureKeys(withoutPasswords(text)));
 }
 
 /**

@@ -60,7 +60,7 @@ test.each([
   ["postgres://app:hunter2@db/shop?sslmode=on", "sslmode must be"],
   ["postgres://app@db/shop?password=a&sslmode=hunter2", "sslmode must be"],
   ["postgres://app:hunter2@db/shop?durable_without_fsync=yes", "true, false"],
-  ["postgres://app@db/shop?password=a&hunter2", "option"],
+  ["postgres://app@db/shop?password=a&hunter2", "%26"],
   ["postgres://app:hunter2?hunter2@db/shop", "%3F"],
   ["postgres://app:hunter2#hunter2@db/shop", "%3F"],
   ["postgres://app:1/hunter2@db/shop", "%3F"],
