@@ -116,7 +116,7 @@ test.for(["false", "true"])(
     for (const [target, headers, status] of targets) {
       expect(await ask(target, { ...headers, host: "localhost" })).toMatch(`${status} `);
       const refusal = await ask(target, { ...headers, host: "shop.example" });
-      expect(refusal).toMatch(/^403 .*a proxy must send Host: localhost/s);
+      expect(refusal).toMatch(/^403 .*proxy send Host: localhost, or name it with --self/s);
     }
   },
 );

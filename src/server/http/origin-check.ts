@@ -64,7 +64,7 @@ export function foreignHost(request: HttpRequest, listener: ListenerAddress, sel
   if (listener.proto === "unix" || /^[0.:]*$/.test(listener.host)) return undefined;
   const own = [hostname(), listener.host, URL.parse(self)?.hostname ?? ""].map(nameIn);
   if (!isLoopbackAddress(socket.localAddress ?? "") || own.includes(nameIn(host))) return undefined;
-  const cure = "call it as localhost; a proxy must send Host: localhost";
+  const cure = "call it as localhost, let a proxy send Host: localhost, or name it with --self";
   return `"${truncate(host)}" is not a name of this server, which listens on loopback; ${cure}`;
 }
 

@@ -70,9 +70,7 @@ test("a token and mutations stop at their limits", async () => {
   pipeIn(endless("a", 1));
   await expect(tokenInput("-", {})).rejects.toThrow("stdin is larger than 65536 bytes");
   pipeIn(endless("/a=", 100));
-  await expect(readMutations([], { file: "-" }, "refuse")).rejects.toMatchObject({
-    code: "document_too_large",
-  });
+  await expect(readMutations([], { file: "-" }, "refuse")).rejects.toThrow("more than 100 MiB");
 });
 
 test("a state beyond the default limit is streamed, for the store to refuse", async () => {

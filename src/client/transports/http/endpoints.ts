@@ -39,7 +39,7 @@ export function parseEndpoints(
   for (const list of lists) {
     if (/^(?!\s*unix:)[^:]*(:\/\/[^:]*)?:(?!\/\/).*@/is.test(list)) {
       throw invalid(
-        "an endpoint must not carry a user or a password; a store is named with --store",
+        "an endpoint must not carry a user or a password; a store is named with --store, and an @ in a path is written %40",
       );
     }
     refuseSecret(list, "an endpoint");

@@ -39,8 +39,7 @@ export async function readMutations(
   const { name, stream } = commandInput(file);
   const { jsonBytesMaxDefault } = await import("../../../engine/limits.ts");
   const detail = `${name} has more than 100 MiB of mutations; split them, or use lockd update`;
-  const tooLarge = (): Error => failure("document_too_large", detail);
-  const text = await limitedText(stream(), name, jsonBytesMaxDefault, tooLarge);
+  const text = await limitedText(stream(), name, jsonBytesMaxDefault, () => new UsageError(detail));
   // Lines that end in CR alone would all become the value of the first mutation.
   const lines = text.includes("\n") ? text : text.replaceAll("\r", "\n");
   return mutationWords([...words, data, lines], files);
@@ -168,7 +167,7 @@ async function* objectIn(source: AsyncIterable<Uint8Array>, name: string, form: 
   async function* text(): AsyncGenerator<Uint8Array> {
     for await (const chunk of textChunks(bytes(), name)) {
       const piece = utf8Text(chunk);
-      if (piece.includes("\r\n")) form.lineEnd = "\r\n";
+      if (piece.includes("\r\n") || piece.endsWith("\r")) form.lineEnd = "\r\n";
       first ??= piece.trimStart()[0];
       yield chunk;
     }

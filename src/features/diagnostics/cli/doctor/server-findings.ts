@@ -152,7 +152,9 @@ export function errorFinding(label: string, error: unknown): Finding {
     const bundleFix = reasonOf(error).includes("no client bundle found")
       ? "copy a client bundle from the server's machine, and name it with --bundle"
       : "lockd auth verify client --in BUNDLE, here and on the server";
-    const fix = code === "tls_fatal" ? bundleFix : entry.next;
+    const isWrongName = reasonOf(error).includes("--server-name");
+    const tlsFix = isWrongName ? "correct the address, or give --server-name" : bundleFix;
+    const fix = code === "tls_fatal" ? tlsFix : entry.next;
     return failFinding("server", `${label}${refusing}${reasonOf(error)}`, fix);
   }
   // A process listens on that port, so the advice to start a server would be wrong.
