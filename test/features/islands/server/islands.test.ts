@@ -108,8 +108,9 @@ describe("one server", () => {
     await source.lockd.release(await source.stage("a", newId()));
     const backup = Buffer.from(await (await fetch(`${source.url}/v1/x/backup`)).arrayBuffer());
     expect((await call(`${target.url}/v1/x/restore`, { body: backup })).status).toBe(200);
+    expect(await target.version("a")).toBe(1);
     await target.lockd.release(await target.stage("a", newId()));
-    expect(await target.version("a")).toBe(2);
+    expect(await target.version("a")).toBeGreaterThan(1_000_000);
     await until(async () => (await target.get("tc/leader")).json.leader_endpoint === self);
   });
 
