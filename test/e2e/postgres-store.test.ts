@@ -38,6 +38,7 @@ test("no command shows the password, and neither does a server", async (context)
     "context show db --json",
     "verify store",
     "verify store --json",
+    "enqueue jobs first",
     "doctor",
     "tui --once",
   ]) {
