@@ -36,6 +36,8 @@ function systemClocks(): RawClocks {
 
 export class LeaseClock {
   readonly #steadyMs: () => number;
+  /** What makes the steady clock read the same in all processes. */
+  readonly #originMs: number;
   readonly #bootMs: (() => number) | undefined;
   readonly #wallMs: () => number;
   /** How far time since boot is ahead of the steady clock: the time slept. Only ever grows. */
@@ -46,8 +48,8 @@ export class LeaseClock {
   constructor(raw: RawClocks = systemClocks()) {
     const { steadyMs, sharedMs } = raw;
     const sample = (): number => (sharedMs === undefined ? 0 : sharedMs() - steadyMs());
-    const originMs = Math.max(...Array.from({ length: attemptsMax }, sample));
-    this.#steadyMs = () => originMs + steadyMs();
+    this.#originMs = Math.max(...Array.from({ length: attemptsMax }, sample));
+    this.#steadyMs = steadyMs;
     this.#bootMs = raw.bootMs;
     this.#wallMs = raw.wallMs ?? Date.now;
     this.read();
@@ -61,14 +63,14 @@ export class LeaseClock {
   /** `nowMs` together with the wall clock at the same moment. */
   read(): { readonly upMs: number; readonly wallMs: number } {
     for (let attempt = 1; ; attempt += 1) {
-      let steadyMs = this.#steadyMs();
+      let steadyMs = this.#originMs + this.#steadyMs();
       const wallMs = this.#wallMs();
       // The wall clock gains on the steady clock after a sleep or a pause, and when it is set. Time
       // since boot tells a sleep from the others, but costs a hundred times as much to read.
       const isUnchanged = Math.abs(wallMs - steadyMs - this.#wallAheadMs) < coarseMs;
       if (!isUnchanged) {
         const bootMs = this.#bootMs?.() ?? Number.NEGATIVE_INFINITY;
-        steadyMs = this.#steadyMs();
+        steadyMs = this.#originMs + this.#steadyMs();
         // A pause that has hidden some sleep also spoils this lead, so the next attempt looks again.
         this.#wallAheadMs = wallMs - steadyMs;
         if (bootMs - steadyMs > this.#sleptMs + coarseMs) this.#sleptMs = bootMs - steadyMs;

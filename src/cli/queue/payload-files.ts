@@ -2,7 +2,6 @@
  * The payload files that `lockd dequeue` names itself. A name is computed from its delivery, so a
  * command that ends the delivery finds the file by its ids alone, and can delete no other file.
  */
-import { createHash } from "node:crypto";
 import { unlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -14,7 +13,8 @@ type DeliveryIds = Pick<AckRequest, "queue" | "messageId" | "leaseId" | "fencing
 /** A hash, because other users can list the directory, and the ids are enough to ack. */
 export function payloadFileOf(ids: DeliveryIds, directory = tmpdir()): string {
   const text = [ids.queue, ids.messageId, ids.leaseId, ids.fencingToken].join().toLowerCase();
-  const name = createHash("sha256").update(text).digest("hex").slice(0, 32);
+  // Every command loads this file, and most of them start faster without cryptography.
+  const name = process.getBuiltinModule("node:crypto").hash("sha256", text).slice(0, 32);
   return path.resolve(directory, `lockd-queue-${name}.bin`);
 }
 

@@ -35,7 +35,7 @@ export const clockMutants: readonly ClockMutant[] = [
   {
     name: "a pause counts as sleep",
     bug: "the uptime is compared with a reading of the steady clock from before it",
-    clockPatch: ["        steadyMs = this.#steadyMs();\n", ""],
+    clockPatch: ["        steadyMs = this.#originMs + this.#steadyMs();\n", ""],
   },
   {
     name: "a pause parts two clocks",
