@@ -131,7 +131,7 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
       false,
       0,
     ]);
-    await expectSuccess(`lockd queue ls --store '${storeAt("source")}'`);
+    await expectSuccess(`lockd dequeue q --no-wait --store '${storeAt("source")}' || [ $? = 5 ]`);
     const empty = await sandbox.runScript(asFromCron);
     expect(empty).toMatchObject({ code: 3, stderr: expect.stringContaining("backup is empty") });
     expect(readdirSync(at("backups"))).toEqual(["lockd-old.backup"]);

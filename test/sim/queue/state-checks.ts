@@ -66,7 +66,11 @@ export class StateChecks {
   /** Tracks the state's possible values from delivery to delivery. */
   #follow(messageId: string, stateful: readonly Handed[]): void {
     let published: ReadonlySet<Value> = new Set([undefined]);
+    let payload = stateful[0]?.payload;
     for (const delivery of stateful) {
+      // An enqueue with its unique key has replaced the message, which drops its state.
+      if (delivery.payload !== payload) published = new Set([undefined]);
+      payload = delivery.payload;
       const leaseId = delivery.state?.leaseId ?? "";
       const work: Work = {
         reads: this.#reads.get(leaseId) ?? [],
