@@ -51,7 +51,7 @@ export async function acquireForUpdate<T>(
       const work = call.signal && new WorkSignal([call.signal, session.signal]);
       const context = new HandlerContext(session, state, attempt, work);
       try {
-        return await runHandler(session, call.signal, async () => {
+        return await runHandler(client, session, call.signal, async () => {
           try {
             return await session.startWork(() => handler(context));
           } finally {
@@ -136,6 +136,7 @@ export function tooBusyError({ info, dirty }: HeldLease, cause: unknown): LeaseL
  * @throws AttemptFailed if nothing was committed and another run may succeed
  */
 function runHandler<T>(
+  client: ClientBase,
   session: Session,
   signal: AbortSignal | undefined,
   handler: () => Promise<T>,
@@ -150,6 +151,8 @@ function runHandler<T>(
     check() {
       if (session.isGivenUp || lease.over) return;
       signal?.throwIfAborted();
+      // The handler may have stopped halfway, at the signal of its closing client.
+      if (client.shared.isOver && session.signal.aborted) throw closedError();
       if (lost !== undefined) throw new AttemptFailed(lost.error);
     },
     async commit() {

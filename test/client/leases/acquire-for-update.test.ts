@@ -1,4 +1,5 @@
-import { describe, expect, it } from "vitest";
+import { once } from "node:events";
+import { describe, expect, it, vi } from "vitest";
 import {
   AlreadyExistsError,
   apiErrorOf,
@@ -33,6 +34,18 @@ describe("acquireForUpdate", () => {
     // The state came with the lease: no separate read.
     expect(lockd.verbs).toBe("acquire update release");
     expect(await client.load("orders/1")).toEqual({ n: 1 });
+  });
+
+  it("commits nothing if the handler stops because its client closes", async () => {
+    const { client, lockd } = sessionFixture();
+    // A transport can stay usable for a while, as when a renewal is still on its way.
+    vi.spyOn(lockd, "close").mockResolvedValue();
+    const running = client.acquireForUpdate(request, async ({ session, signal }) => {
+      await session.save({ half: true });
+      await Promise.all([once(signal, "abort"), client.close()]);
+    });
+    await expect(running).rejects.toThrow("this client was closed");
+    expect(await lockd.status({ key: request.key })).toMatchObject({ version: 0 });
   });
 
   it("reads separately when the server did not send the state along", async () => {
