@@ -54,7 +54,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   "index.ts": [...base, "client", "~embedded", "~storage", "~default-store"],
   conformance: [...base, "index.ts", "engine", "storage/memory"],
   testing: [...base, "index.ts"],
-  "features/mcp": ["index.ts"],
+  "features/mcp": ["index.ts", "platform/bytes"],
 };
 
 /** Folders inside one layer, highest first. A folder never imports an earlier one. */

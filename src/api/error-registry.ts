@@ -258,6 +258,10 @@ export const errorRegistry = {
   // Errors of the library and the command line; no server sends them.
   usage: misuse("the command line is wrong", "see --help"),
   invalid_option: misuse("an option has an impossible value", "see the docs"),
+  not_text: misuse(
+    "a file, state or payload is neither UTF-8 nor UTF-16 with a byte-order mark",
+    "convert it with iconv; `lockd get --type raw` and getBytes read a stored state as bytes",
+  ),
   invalid_payload: misuse(
     "a payload for a typed queue has no JSON form, or does not match the queue's schema",
     "correct the field that the message names; nothing was stored",

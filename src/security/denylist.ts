@@ -1,7 +1,7 @@
 /** A file of revoked serials: one a line, `#` begins a comment. */
 
 import { LockdConfigError } from "../api/errors.ts";
-import { lenientText, NotText, readText } from "../platform/bytes/text-encoding.ts";
+import { NotText, readText } from "../platform/bytes/text-encoding.ts";
 import { readSmallFile } from "../platform/files/small-file.ts";
 import { normalSerial } from "./certificate.ts";
 
@@ -59,14 +59,7 @@ export function parseDenylist(text: string): Denylist {
 /** A missing file is an error: it must not pass for an empty list. @throws invalid_bundle */
 export function readDenylist(file: string): Denylist {
   try {
-    const bytes = readSmallFile(file);
-    const text = lenientText(bytes, file);
-    const list = parseDenylist(text);
-    // Comments may be in any encoding, but no serial must be missed because of one.
-    const lines = text.split(/\r\n?|\n/);
-    const isGarbled = (line: number) => lines[line - 1]?.includes("\ufffd");
-    const mayHide = list.ignoredLines.some(isGarbled) || text.includes("\0");
-    return mayHide ? parseDenylist(readText(bytes, file)) : list;
+    return parseDenylist(readText(readSmallFile(file), file));
   } catch (cause) {
     if (cause instanceof NotText) {
       throw new LockdConfigError("invalid_bundle", `denylist ${cause.message}`, { cause });

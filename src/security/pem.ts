@@ -1,6 +1,6 @@
 /** PEM files: labelled blocks of base64, with optional headers. */
 import { LockdConfigError } from "../api/errors.ts";
-import { lenientText, NotText, readText } from "../platform/bytes/text-encoding.ts";
+import { NotText, readText } from "../platform/bytes/text-encoding.ts";
 
 export interface PemBlock {
   readonly label: string;
@@ -59,11 +59,7 @@ function textOf(content: string | Uint8Array, source: string): string {
     throw invalidBundle(source, "it is not a PEM file but DER or PKCS#12; convert it with openssl");
   }
   try {
-    const text = lenientText(content, source);
-    // Text between blocks may be in any encoding, but a bad encoding must not hide a block.
-    const isSuspect = (line: string): boolean =>
-      /-\0+-/.test(line) || (line.includes("\ufffd") && /-----(BEGIN|END)/.test(line));
-    return text.split("\n").some(isSuspect) ? readText(content, source) : text;
+    return readText(content, source);
   } catch (cause) {
     if (!(cause instanceof NotText)) throw cause;
     throw new LockdConfigError("invalid_bundle", cause.message, { cause });

@@ -260,7 +260,7 @@ test("a long note shows its end, and one that is full or no array is left as it 
   expect(await ada.ok("read_note", { name: "settings" })).toContain(String.raw`"{\"n\":1}"`);
 });
 
-test("the task of a script may be large, or in UTF-16", async () => {
+test("the task of a script may be large or in UTF-16, and fails if it is not text", async () => {
   const { sandbox, ada } = await setUp();
   const take = async (payload: Buffer): Promise<string> => {
     writeFileSync(path.join(sandbox.directory, "task"), payload);
@@ -271,6 +271,10 @@ test("the task of a script may be large, or in UTF-16", async () => {
   };
   expect(await take(Buffer.alloc(5_000_000, "x"))).toMatch(/\n"x{16000}" \(cut off\)\n/);
   expect(await take(Buffer.from("\ufeffgå\r\n", "utf16le"))).toContain('\n"gå\\r\\n"\n');
+  writeFileSync(path.join(sandbox.directory, "task"), Buffer.from("gå!", "latin1"));
+  await sandbox.lockd("enqueue", "tasks", "-f", "task");
+  expect(await ada.refused("take_task")).toContain("failed for good, because it is not UTF-8");
+  expect(await ada.ok("take_task")).toContain("No task is ready");
 });
 
 test("`later` never ends a task, and the last failure does", async () => {

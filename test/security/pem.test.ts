@@ -31,8 +31,6 @@ test.each([
   ["with a byte-order mark in a string", `\ufeff${text}`],
   ["as UTF-16", Buffer.from(`\ufeff${text}`, "utf16le")],
   ["as big-endian UTF-16", Buffer.from(`\ufeff${text}`, "utf16le").swap16()],
-  ["as UTF-16 without a mark", Buffer.from(text, "utf16le")],
-  ["with a remark in Windows-1252", Buffer.from(`friendlyName: Müller\n${text}`, "latin1")],
   ["indented, as in a YAML file", text.replace(/^/gm, "    ")],
   ["with text around the blocks", `subject=CN = x\n${text.replace("-\n-", "-\nnote\n-")}bye`],
   ["without its last line feed", text.trimEnd()],
@@ -50,7 +48,8 @@ test.each([
     Buffer.concat([Buffer.from(text), Buffer.from(text, "utf16le")]),
     "UTF-16",
   ],
-  ["indented with hard spaces", Buffer.from(text.replace(/^/gm, "\xa0"), "latin1"), "f, line 1"],
+  ["indented with hard spaces", Buffer.from(text.replace(/^/gm, "\xa0"), "latin1"), "not UTF-8"],
+  ["UTF-16 without a mark", Buffer.from(text, "utf16le"), "UTF-16"],
   ["DER", Buffer.from([0x30, 0x82, 1, 0]), "not a PEM file but DER"],
   ["half of UTF-16", Buffer.from(`\ufeff${text}`, "utf16le").subarray(0, 41), "UTF-16"],
 ])("a file that is %s is refused, not read in part", (_how, content, message) => {

@@ -77,7 +77,9 @@ test("every JSON body is scanned before it is parsed, also packed or in UTF-16",
       continue;
     for (const [what, text] of Object.entries(texts)) {
       if (2 * text.length > bodyBytesMax) continue;
-      const body = isForm ? `${part("meta", text)}--b--\r\n` : Buffer.from(text, "utf16le");
+      const body = isForm
+        ? `${part("meta", text)}--b--\r\n`
+        : Buffer.from(`\ufeff${text}`, "utf16le");
       const { json } = await client.ask(path, packed(body), { ...brotli, "x-fencing-token": "1" });
       expect(json.detail, path).toContain(what);
     }

@@ -8,7 +8,6 @@ import { readText } from "../../platform/bytes/text-encoding.ts";
 import { expandHome, knownConfigDirectory } from "../../platform/files/home-directory.ts";
 import { readSmallFile } from "../../platform/files/small-file.ts";
 import { shellWord } from "../../platform/text.ts";
-import { fileText } from "../input/input-text.ts";
 import { noteOnce } from "../output/output.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
 
@@ -48,7 +47,7 @@ function configText(file: string, mustExist: boolean): string | undefined {
     // Fatal for the default file too: ignoring it could select the wrong store.
     throw new UsageError(`the config file ${file} cannot be read: ${reasonOf(error)}`, error);
   }
-  return fileText(bytes, `the config file ${file}`);
+  return readText(bytes, `the config file ${file}`);
 }
 
 async function parseConfig(file: string, text: string): Promise<Record<string, unknown>> {

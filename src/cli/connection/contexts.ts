@@ -8,13 +8,13 @@ import { LockdError } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
 import { nearest } from "../../api/nearest.ts";
 import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { readText } from "../../platform/bytes/text-encoding.ts";
 import {
   configDirectory,
   isClosed,
   knownConfigDirectory,
 } from "../../platform/files/home-directory.ts";
 import { readSmallFile } from "../../platform/files/small-file.ts";
-import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
 
 /** A sanity limit. */
@@ -72,7 +72,7 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
     const advice = code === "EACCES" ? ownHome : "";
     throw new UsageError(`the contexts in ${file} cannot be read: ${message}${advice}`, error);
   }
-  const text = fileText(bytes, file);
+  const text = readText(bytes, file);
   try {
     return parseContexts(JSON.parse(text));
   } catch (error) {

@@ -1,12 +1,13 @@
 /** Points in time as users type them: a duration from now, or a date. */
 
+import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { isoTime } from "../../platform/text.ts";
 import { parseDuration } from "../../platform/values.ts";
 import { note } from "../output/output.ts";
 
 const dateForm =
-  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?)? ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?$/i;
+  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:[0-5]\d(?:\.\d+)?)?)? ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?$/i;
 
 /** Matches text that is probably meant as a date or a time of day, valid or not. */
 const dateLike = /^\d+[-/.]\d+[-/.]\d|\d:\d\d|^[a-z]{3}/i;
@@ -18,8 +19,6 @@ function noteOnce(kind: string, text: string): void {
   if (!noted.has(kind)) note(`note: ${text}`);
   noted.add(kind);
 }
-
-const dayMs = 86_400_000;
 
 /**
  * Milliseconds until a date (negative if it is past), or the length of a duration. @throws
@@ -52,31 +51,29 @@ export function lifetimeSeconds(text: string | undefined, what: string): number 
 function parseDate(provided: string, what: string): number {
   const text = provided.trim();
   const [, day, time = "00:00", seconds = "", zone] = dateForm.exec(text) ?? [];
-  const wallMs = Date.parse(`${day}T${time}${seconds}Z`);
-  const [, sign, hours = "0", minutes = "0"] = /([+-])(\d\d):?(\d\d)?/.exec(zone ?? "") ?? [];
-  // Date.parse takes the 30th of February for a day in March.
-  const exists = !Number.isNaN(wallMs) && new Date(wallMs).toISOString().startsWith(`${day}T`);
-  if (!exists || Number(hours) > 23 || Number(minutes) > 59) {
+  // Temporal takes a fraction of up to nine digits.
+  const local = orUndefined(() =>
+    Temporal.PlainDateTime.from(`${day}T${time}${seconds.slice(0, 13)}`),
+  );
+  const timeZone = zone?.replace(/^[a-z]+$/i, "UTC") ?? machineZone();
+  if (local === undefined || !orUndefined(() => local.toZonedDateTime(timeZone))) {
     const forms = '30d, 2031-03-01, "2031-03-01 09:00" or 2031-03-01T09:00:00+02:00';
     throw new UsageError(`${what} "${text}" is not a duration or a date; write ${forms}`);
   }
-  const offsetMs = (sign === "-" ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) * 60_000;
-  return zone === undefined ? localMs(wallMs, `${what} ${text}`) : wallMs - offsetMs;
+  const at = orUndefined(() => local.toZonedDateTime(timeZone, { disambiguation: "reject" }));
+  if (at === undefined) {
+    const problem = `does not exist or comes twice in ${timeZone}`;
+    throw new UsageError(`${what} ${text} ${problem}; add an offset such as +01:00, or Z`);
+  }
+  if (zone === undefined) {
+    const read = `is read in this machine's time zone, ${timeZone}`;
+    noteOnce("zone", `${what} ${text} ${read}: ${isoTime(at.epochMilliseconds / 1000)}`);
+  }
+  return at.epochMilliseconds;
 }
 
-/**
- * Converts a local time. Around a daylight saving change it may be ambiguous or not exist. @throws
- * UsageError
- */
-function localMs(wallMs: number, what: string): number {
-  const byOffsetAt = (ms: number): number => wallMs + new Date(ms).getTimezoneOffset() * 60_000;
-  const near = new Set([byOffsetAt(wallMs - dayMs), byOffsetAt(wallMs + dayMs)]);
-  const [ms, other] = [...near].filter((one) => byOffsetAt(one) === one);
-  const zone = new Intl.DateTimeFormat().resolvedOptions().timeZone ?? "local time";
-  if (ms === undefined || other !== undefined) {
-    const how = ms === undefined ? "does not exist" : "comes twice";
-    throw new UsageError(`${what} ${how} in ${zone}; add an offset such as +01:00, or Z`);
-  }
-  noteOnce("zone", `${what} is read in this machine's time zone, ${zone}: ${isoTime(ms / 1000)}`);
-  return ms;
+/** With `TZ=JST-9` or a path in `TZ`, the zone has only an offset, and `Temporal.Now` says UTC. */
+function machineZone(): string {
+  const { timeZone = "Etc/Unknown" } = new Intl.DateTimeFormat().resolvedOptions();
+  return timeZone === "Etc/Unknown" ? new Date().toTimeString().slice(12, 17) : timeZone;
 }

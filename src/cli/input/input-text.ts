@@ -1,33 +1,19 @@
-/** Decodes the text input of commands. A file in an unsupported encoding is a usage error. */
+/** Reads the text input of commands, whole or line by line. */
 
+import { orUndefined } from "../../api/or-undefined.ts";
 import { UsageError } from "../../api/usage-error.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
 import { limitSize, readAll } from "../../platform/bytes/chunks.ts";
 import {
-  checkedUtf8,
-  NotText,
+  markOf,
+  notTextProblem,
   readText,
   readTextChunks,
-  toUtf8Chunks,
 } from "../../platform/bytes/text-encoding.ts";
-
-/** The content as a string. @throws UsageError with the name, position and likely encoding */
-export function fileText(bytes: Uint8Array, name: string): string {
-  try {
-    return readText(bytes, name);
-  } catch (error) {
-    throw asUsage(error);
-  }
-}
-
-/** Streaming form of {@link fileText}, as UTF-8. */
-export function textChunks(source: AsyncIterable<Uint8Array>, name: string) {
-  return refusedAsUsage(readTextChunks(source, name));
-}
 
 /**
  * Reads a whole text of at most `bytesMax` bytes. They are counted in UTF-8, so that the limit is
- * the same for every encoding. @throws UsageError, `tooLarge()`
+ * the same for every encoding. @throws not_text, `tooLarge()`
  */
 export async function limitedText(
   source: AsyncIterable<Uint8Array>,
@@ -35,37 +21,15 @@ export async function limitedText(
   bytesMax: number,
   tooLarge = (): Error => new UsageError(`${name} is larger than ${bytesMax} bytes`),
 ): Promise<string> {
-  return utf8Text(await readAll(limitSize(textChunks(source, name), bytesMax, tooLarge)));
+  return utf8Text(await readAll(limitSize(readTextChunks(source, name), bytesMax, tooLarge)));
 }
 
-/** As {@link textChunks}, but the caller checks each line by itself, with `lineText`. */
-function utf8Chunks(source: AsyncIterable<Uint8Array>, name: string) {
-  return refusedAsUsage(toUtf8Chunks(source, name));
-}
-
-/**
- * Decodes one line. Concatenated files can have a byte order mark on later lines too. @throws
- * UsageError
- */
+/** Any line may have a byte-order mark, as files get concatenated. @throws UsageError */
 export function lineText(bytes: Uint8Array): string {
-  try {
-    return utf8Text(checkedUtf8(bytes, "")).replace(/^\ufeff/, "");
-  } catch (error) {
-    // The caller names the file and the line.
-    throw error instanceof NotText ? new UsageError(error.problem, error) : error;
-  }
-}
-
-async function* refusedAsUsage(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  try {
-    yield* chunks;
-  } catch (error) {
-    throw asUsage(error);
-  }
-}
-
-function asUsage(error: unknown): unknown {
-  return error instanceof NotText ? new UsageError(error.message, error) : error;
+  const text = orUndefined(() => readText(bytes, "the line"));
+  // The caller names the file and the line.
+  if (text === undefined) throw new UsageError(notTextProblem);
+  return text;
 }
 
 /** Larger payloads must be enqueued individually, as files. */
@@ -82,7 +46,7 @@ const newline = 0x0a;
 
 /**
  * Yields the non-blank lines, converted to UTF-8; those that arrive together, together.
- * @throws UsageError for a line longer than 16 MiB, or for malformed UTF-16
+ * @throws UsageError for a line longer than 16 MiB; not_text for malformed UTF-16
  */
 export async function* inputLines(
   source: AsyncIterable<Uint8Array>,
@@ -98,7 +62,7 @@ export async function* inputLines(
     number += 1;
     return { bytes: line, number };
   };
-  for await (const chunk of utf8Chunks(source, name)) {
+  for await (const chunk of readTextChunks(source, name, { passesUtf8: true })) {
     const lines: InputLine[] = [];
     let from = 0;
     for (;;) {
@@ -118,9 +82,10 @@ export async function* inputLines(
   if (!isBlank(last)) yield [last];
 }
 
-/** True for ASCII white space only. */
+/** True for ASCII white space only, also after a byte-order mark. */
 function isBlank({ bytes }: InputLine): boolean {
-  return bytes.every((byte) => byte === 0x20 || (byte >= 0x09 && byte <= 0x0d));
+  const content = markOf(bytes) === "utf-8" ? bytes.subarray(3) : bytes;
+  return content.every((byte) => byte === 0x20 || (byte >= 0x09 && byte <= 0x0d));
 }
 
 function tooLong(number: number): UsageError {

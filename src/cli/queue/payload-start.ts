@@ -1,5 +1,7 @@
 /** The beginning of a payload as one harmless line. */
 import type { QueuedMessage } from "../../api/observation.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { readText } from "../../platform/bytes/text-encoding.ts";
 import { cut } from "../output/cells.ts";
 
 /** At most `width` cells; `?` if the payload is lost, or an old server has not sent it. */
@@ -13,13 +15,9 @@ export function payloadStartText(
   const bytes = Buffer.from(payloadStartBase64, "base64");
   const isCut = bytes.length < payloadBytes;
   if (bytes.length === 0) return isCut ? "?" : "-";
-  try {
-    // As a stream, the decoder holds back a character that the cut has split.
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: isCut });
-    if (!text.includes("\0")) return cut(oneLine(text) + (isCut ? "…" : ""), width) || "-";
-  } catch {
-    // It is not UTF-8.
-  }
+  // As a stream, the decoder holds back a character that the cut has split.
+  const text = orUndefined(() => readText(bytes, "the payload", { stream: isCut }));
+  if (text !== undefined) return cut(oneLine(text) + (isCut ? "…" : ""), width) || "-";
   return cut(`(binary) ${bytes.toString("hex", 0, 8)}${payloadBytes > 8 ? "…" : ""}`, width);
 }
 

@@ -1,16 +1,15 @@
 /** Reads and writes states as JSON, with number literals preserved, or as YAML. */
 
 import path from "node:path";
-import { StringDecoder } from "node:string_decoder";
 import { type BodyIn, chunksOf } from "../../api/bodies.ts";
 import type { StateResult, UpdateRequest, UpdateResult } from "../../api/keys.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { emptyInput, UsageError } from "../../api/usage-error.ts";
 import { utf8Text } from "../../platform/bytes/buffers.ts";
 import { slicesOf, wholeUpTo } from "../../platform/bytes/chunks.ts";
-import { positionAfter } from "../../platform/bytes/text-encoding.ts";
+import { readTextChunks } from "../../platform/bytes/text-encoding.ts";
 import { commandInput, fileAdvice } from "../input/input.ts";
-import { limitedText, textChunks } from "../input/input-text.ts";
+import { limitedText } from "../input/input-text.ts";
 import { jsonToYaml, tooLargeForYaml, yamlBytesMax, yamlToJson } from "../input/yaml-json.ts";
 import { jsonIndenter, writeTo } from "../output/output.ts";
 
@@ -30,13 +29,13 @@ export async function* formatState(
   type: "raw" | "json" | "yaml",
 ): AsyncGenerator<Uint8Array | string> {
   if (type === "yaml") return yield await jsonToYaml(await yamlText(body, "the state"));
-  const decoder = new StringDecoder();
   const indent = jsonIndenter();
   // The line end goes out with the last piece, so that a small state is one write.
   let last: Uint8Array | string | undefined;
-  for await (const slice of slicesOf(body)) {
+  const slices = type === "raw" ? slicesOf(body) : readTextChunks(slicesOf(body), "the state");
+  for await (const slice of slices) {
     if (last !== undefined) yield last;
-    last = type === "raw" ? Buffer.from(slice) : indent(decoder.write(slice));
+    last = type === "raw" ? Buffer.from(slice) : indent(utf8Text(slice));
   }
   const end = "\n";
   yield last instanceof Uint8Array ? Buffer.concat([last, Buffer.from(end)]) : (last ?? "") + end;
@@ -63,10 +62,10 @@ export async function* compactInput(
   // The current chunk, with the offset and the position of its beginning.
   let chunk: Uint8Array = new Uint8Array(0);
   let offset = 0;
-  let position = positionAfter(chunk);
+  let position: Position = { line: 1, column: 1 };
   let isEmpty = true;
   try {
-    for await (const next of textChunks(chunksOf(provided), name)) {
+    for await (const next of readTextChunks(chunksOf(provided), name)) {
       offset += chunk.length;
       position = positionAfter(chunk, position);
       chunk = next;
@@ -84,6 +83,23 @@ export async function* compactInput(
     const problem = `${name} is not JSON: ${error.reason} (line ${line}, column ${column})`;
     throw new UsageError(advice === undefined ? problem : `${problem}; ${advice}`);
   }
+}
+
+/** Counted from 1, in characters. */
+interface Position {
+  readonly line: number;
+  readonly column: number;
+}
+
+function positionAfter(utf8: Uint8Array, { line, column }: Position): Position {
+  for (let at = 0; at < utf8.length; at += 1) {
+    const byte = utf8[at] as number;
+    if (byte === 0x0a) {
+      line += 1;
+      column = 1;
+    } else if ((byte & 0xc0) !== 0x80) column += 1;
+  }
+  return { line, column };
 }
 
 /**
@@ -120,7 +136,7 @@ export async function sendState(
   if (type === "raw") {
     return lockd.update(
       request,
-      source instanceof Uint8Array ? source : textChunks(source, name),
+      source instanceof Uint8Array ? source : readTextChunks(source, name),
       call,
     );
   }

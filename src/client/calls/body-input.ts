@@ -50,7 +50,7 @@ export function jsonBody(value: unknown, destination?: Destination): Uint8Array 
   return Buffer.from(text);
 }
 
-/** Converts JSON that has a byte-order mark or is in UTF-16 to plain UTF-8. @throws invalid_body */
+/** Converts JSON that has a byte-order mark to plain UTF-8. @throws invalid_body */
 export function plainJsonBytes(bytes: Uint8Array): Uint8Array {
   try {
     return toUtf8(bytes, "the document");

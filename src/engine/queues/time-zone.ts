@@ -18,16 +18,20 @@ export type OffsetAt = (atMs: number) => number;
  * @throws invalid_schedule
  */
 export function offsetsOf(timeZone: string): OffsetAt {
-  const options = { timeZone, timeZoneName: "longOffset" } as const;
-  const isName = /^(utc$|[a-z]+\/)/i.test(timeZone);
-  const format = isName ? orUndefined(() => new Intl.DateTimeFormat("en", options)) : undefined;
-  if (format === undefined) throw unknownZone(timeZone);
-  return (atMs) => {
-    const [, sign, hours = 0, minutes = 0, seconds = 0] =
-      /GMT([+-])(\d+):(\d+)(?::(\d+))?/.exec(format.format(atMs)) ?? [];
-    const ms = ((Number(hours) * 60 + Number(minutes)) * 60 + Number(seconds)) * 1000;
-    return sign === "-" ? -ms : ms;
-  };
+  const epoch = orUndefined(() => new Temporal.ZonedDateTime(0n, currentName(timeZone)));
+  if (epoch === undefined || !/^(utc$|[a-z]+\/)/i.test(timeZone)) throw unknownZone(timeZone);
+  return (atMs) => epoch.add({ milliseconds: Math.floor(atMs) }).offsetNanoseconds / 1e6;
+}
+
+/** North America's zones with summer time, from 4 hours behind UTC to 9. */
+const cities = ["Halifax", "New_York", "Chicago", "Denver", "Los_Angeles", "Anchorage"];
+
+/** A stored schedule may have a name that the zone database has dropped, which Temporal lacks. */
+function currentName(timeZone: string): string {
+  const name = new Intl.DateTimeFormat("en", { timeZone }).resolvedOptions().timeZone;
+  const [, hours, summer] = /^SystemV\/\D+(\d+)(\D*)$/.exec(name) ?? [];
+  if (hours === undefined) return name;
+  return summer ? `America/${cities[Number(hours) - 4]}` : `Etc/GMT+${hours}`;
 }
 
 function unknownZone(timeZone: string): Error {

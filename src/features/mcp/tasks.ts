@@ -1,5 +1,6 @@
 /** The tools for tasks. A task is a message of the queue `tasks`. */
-import type { QueueMessage, QueueSummary } from "../../index.ts";
+import { PermanentError, type QueueMessage, type QueueSummary } from "../../index.ts";
+import { NotText, readTextChunks } from "../../platform/bytes/text-encoding.ts";
 import type { Agent, Holding } from "./agent.ts";
 import { quoted, quotedTextMax, quotingNote, Refusal } from "./results.ts";
 import { allowedWaitMs, unlessAborted, waitLimitText } from "./time-limits.ts";
@@ -22,6 +23,13 @@ export async function takeTask(agent: Agent, waitMs: number): Promise<string> {
   try {
     text = message && quoted(await unlessAborted(beginningOf(message), signal), quotedTextMax);
   } catch (error) {
+    if (message && error instanceof NotText) {
+      // Given back, it would be the next task of every agent.
+      await message.nack({ error: new PermanentError(error.message) });
+      throw new Refusal(
+        `The task ${message.messageId} has failed for good, because it is not UTF-8 text. Take the next one.`,
+      );
+    }
     await task?.giveBack().catch(() => {});
     throw error;
   } finally {
@@ -35,12 +43,12 @@ export async function takeTask(agent: Agent, waitMs: number): Promise<string> {
 
 /** A script may have enqueued any amount of text, also from a file in UTF-16. */
 async function beginningOf({ payload }: QueueMessage): Promise<string> {
-  let bytes = Buffer.alloc(0);
-  for await (const chunk of payload.stream()) {
-    bytes = Buffer.concat([bytes, chunk]);
-    if (bytes.length > 4 * quotedTextMax) break;
+  let text = "";
+  for await (const chunk of readTextChunks(payload.stream(), "the task", { allowsNul: true })) {
+    text += Buffer.from(chunk).toString();
+    if (text.length > quotedTextMax) break;
   }
-  return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : "utf-8").decode(bytes);
+  return text;
 }
 
 /** The library extends a message only while a handler runs, and a task outlives its call. */

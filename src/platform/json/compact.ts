@@ -2,7 +2,7 @@
  * Byte-level JSON check and compaction in one pass: the stored bytes are the input minus white
  * space outside strings, and nothing else changes. Chunks may be cut anywhere; nothing is decoded.
  */
-import { encodingName, encodingOf } from "../bytes/text-encoding.ts";
+import { markOf } from "../bytes/text-encoding.ts";
 import { byteClasses, digit, hexDigit, plainInString, simpleEscape, space } from "./scan-json.ts";
 
 /** States between tokens: white space may come. */
@@ -298,13 +298,11 @@ export class JsonCompactor {
     else this.#state = this.#levels[length - 1] === true ? afterMember : afterElement;
   }
 
-  /**
-   * UTF-16 or a byte-order mark would fail anyway, but with an error that an editor does not show.
-   */
+  /** A byte-order mark would fail anyway, but as a character that an editor does not show. */
   #checkEncoding(first: Uint8Array): void {
-    const encoding = encodingOf(first);
-    if (encoding.unitBytes === 1 && encoding.markBytes === 0) return;
-    this.#fail(`plain UTF-8 is needed, but ${encodingName(encoding)} begins`, 0);
+    const encoding = markOf(first)?.toUpperCase();
+    if (encoding)
+      this.#fail(`plain UTF-8 is needed, but the byte-order mark of ${encoding} begins`, 0);
   }
 
   #fail(reason: string, at: number): never {

@@ -49,7 +49,7 @@ const readEnqueue = bodyReader<
 
 /** @throws invalid_body */
 export async function readJsonEnqueue(exchange: Exchange) {
-  const text = await collectText(exchange, bodyBytesMaxDefault, "invalid_body", true).catch(
+  const text = await collectText(exchange, bodyBytesMaxDefault, "invalid_body").catch(
     (error: unknown) => {
       if (!(error instanceof LockdApiError) || error.code !== "invalid_body") throw error;
       throw failure("invalid_body", `${error.detail}; a multipart enqueue takes any payload`);

@@ -212,7 +212,7 @@ async function hasLaterData(reader: MultipartReader): Promise<boolean> {
 
 async function metaOf(reader: MultipartReader): Promise<string> {
   const { whole, bytes } = await reader.collect(bodyBytesMaxDefault);
-  if (whole) return bodyText(bytes, "invalid_body", true);
+  if (whole) return bodyText(bytes, "invalid_body");
   throw failure("invalid_body", `the meta part is larger than ${bodyBytesMaxDefault} bytes`);
 }
 

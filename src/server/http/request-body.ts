@@ -6,7 +6,7 @@ import { failure } from "../../api/errors.ts";
 import type { BodyIn } from "../../api/lockd.ts";
 import { freeBytes, utf8Text } from "../../platform/bytes/buffers.ts";
 import { limitSize } from "../../platform/bytes/chunks.ts";
-import { checkedUtf8, NotText, toUtf8, toUtf8Chunks } from "../../platform/bytes/text-encoding.ts";
+import { NotText, readText, readTextChunks, toUtf8 } from "../../platform/bytes/text-encoding.ts";
 import { checkOutline, JsonOutline, type OutlineRules } from "../json-outline.ts";
 import { bodyBytesMaxDefault, bodyValuesMax, collectedBodyBytesMax } from "../limits.ts";
 import { BodyReservation } from "./body-budgets.ts";
@@ -91,25 +91,21 @@ function join(parts: readonly Buffer[]): Buffer {
   return whole;
 }
 
-/**
- * A JSON body as text. A release or a nack must not fail for a garbled byte in a free-text field,
- * so bytes that are not UTF-8 become U+FFFD, unless `isExact` is set.
- */
+/** A JSON body as text. @throws `code` */
 export async function collectText(
   exchange: Exchange,
   bytesMax: number,
   code: ErrorCode,
-  isExact = false,
 ): Promise<string> {
-  return bodyText(await collect(exchange, bytesMax, code), code, isExact);
+  return bodyText(await collect(exchange, bytesMax, code), code);
 }
 
-/** `isExact` refuses invalid Unicode; use it for text that is stored. @throws `code` */
-export function bodyText(bytes: Uint8Array, code: ErrorCode, isExact: boolean): string {
+/** @throws `code` */
+export function bodyText(bytes: Uint8Array, code: ErrorCode): string {
   try {
     const utf8 = toUtf8(bytes, "the body");
     checkOutline(utf8, { code, valuesMax: bodyValuesMax });
-    return utf8Text(isExact ? checkedUtf8(utf8, "the body") : utf8);
+    return readText(utf8, "the body");
   } catch (error) {
     throw asRefusal(error, code);
   }
@@ -149,7 +145,7 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
   if (length > bytesMax && coding === undefined) throw tooLarge(bytesMax, tooLargeCode);
   const isShort = length > 0 && length <= collectedBodyBytesMax && coding === undefined;
   if (isShort || hasNoBody(request)) {
-    return bodyText(await collect(exchange, bytesMax, tooLargeCode), "invalid_body", true);
+    return bodyText(await collect(exchange, bytesMax, tooLargeCode), "invalid_body");
   }
   if (!isPermitted) exchange.permit([{ access, namespace: anyNamespace }]);
   // A missing right is reported first, and the namespace may be in the body's first bytes.
@@ -166,15 +162,15 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
   let held: BodyReservation | undefined;
   try {
     const limited = limitSize(source, bytesMax, () => tooLarge(bytesMax, tooLargeCode));
-    for await (const chunk of toUtf8Chunks(limited, "the body")) {
+    for await (const chunk of readTextChunks(limited, "the body")) {
       outline.add(chunk);
       size += chunk.length;
       if (Math.max(length, size) > bodyBytesMaxDefault) rules.checkHead?.();
       if (size > collectedBodyBytesMax) held = (held ?? new BodyReservation(exchange)).growTo(size);
-      parts.push(coding === undefined ? Buffer.from(chunk) : chunk);
+      parts.push(chunk);
     }
     if (!isPermitted) permit(undefined);
-    return utf8Text(checkedUtf8(Buffer.concat(parts), "the body"));
+    return utf8Text(Buffer.concat(parts));
   } catch (error) {
     throw asRefusal(error, code);
   }

@@ -15,6 +15,7 @@ import {
   webSocketProtocol,
 } from "../../api/websocket/protocol.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
+import { readText } from "../../platform/bytes/text-encoding.ts";
 import { checkOutline } from "../json-outline.ts";
 import { idleConnectionMs, lingerMs } from "../limits.ts";
 import type { Router } from "../router.ts";
@@ -123,7 +124,7 @@ class WebSocketSession implements CallSession {
   #packetsOf(message: Buffer): readonly Packet[] | undefined {
     const packets = orUndefined(() => {
       checkOutline(message, { code: "invalid_body", valuesMax: messageValuesMax });
-      return packetsIn(message.toString());
+      return packetsIn(readText(message, "the message"));
     });
     const calls = packets?.filter(([, action]) => typeof action === "string").length ?? 0;
     return calls <= Math.max(messageCallsMax, this.#deps.callsMax) ? packets : undefined;

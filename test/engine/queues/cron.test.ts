@@ -15,6 +15,10 @@ function occurrences(cron: string, timeZone: string, from: string, count: number
 }
 
 test.each([
+  // Stored schedules may have names that the zone database has dropped.
+  ["0 12 * * *", "US/Pacific-New", "07-01T00:00", "07-01T19:00 07-02T19:00"],
+  ["0 12 * * *", "SystemV/EST5", "07-01T00:00", "07-01T17:00 07-02T17:00"],
+  ["0 12 * * *", "SystemV/YST9YDT", "07-01T00:00", "07-01T20:00 07-02T20:00"],
   // A missing time runs when the clock jumps.
   ["30 2 * * *", "Europe/Berlin", "03-27T12:00", "03-28T01:00 03-29T00:30"],
   ["30 2,14 * * *", "Europe/Berlin", "03-27T23:00", "03-28T01:00 03-28T12:30"],

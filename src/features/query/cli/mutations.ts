@@ -7,12 +7,12 @@ import type { Lockd, LockdCall } from "../../../api/lockd.ts";
 import { emptyInput, UsageError } from "../../../api/usage-error.ts";
 import { optionalArg } from "../../../cli/flags.ts";
 import { commandInput, isJsonText } from "../../../cli/input/input.ts";
-import { limitedText, textChunks } from "../../../cli/input/input-text.ts";
+import { limitedText } from "../../../cli/input/input-text.ts";
 import { note, noteOnce, writeTo } from "../../../cli/output/output.ts";
 import { shellLine } from "../../../cli/output/suggestions.ts";
 import { compactInput, formatState } from "../../../cli/state/state-format.ts";
 import { utf8Text } from "../../../platform/bytes/buffers.ts";
-import { encodeText, encodingOf } from "../../../platform/bytes/text-encoding.ts";
+import { markOf, readTextChunks } from "../../../platform/bytes/text-encoding.ts";
 import { spoolBody } from "../../../platform/files/body-spool.ts";
 import {
   type MutationInput,
@@ -160,12 +160,12 @@ async function* objectIn(source: AsyncIterable<Uint8Array>, name: string, form: 
   let first: string | undefined;
   async function* bytes(): AsyncGenerator<Uint8Array> {
     for await (const chunk of source) {
-      if (form.head.length < 4) form.head = Buffer.concat([form.head, chunk]);
+      if (form.head.length < 3) form.head = Buffer.concat([form.head, chunk]);
       yield chunk;
     }
   }
   async function* text(): AsyncGenerator<Uint8Array> {
-    for await (const chunk of textChunks(bytes(), name)) {
+    for await (const chunk of readTextChunks(bytes(), name)) {
       const piece = utf8Text(chunk);
       if (piece.includes("\r\n") || piece.endsWith("\r")) form.lineEnd = "\r\n";
       first ??= piece.trimStart()[0];
@@ -178,9 +178,12 @@ async function* objectIn(source: AsyncIterable<Uint8Array>, name: string, form: 
 }
 
 async function* inForm(pieces: AsyncIterable<Uint8Array | string>, { head, lineEnd }: TextForm) {
-  let encoding = encodingOf(head);
+  const encoding = markOf(head);
+  let mark = encoding === undefined ? "" : "\ufeff";
   for await (const piece of pieces) {
-    yield encodeText(String(piece).replaceAll("\n", lineEnd), encoding);
-    encoding = { ...encoding, markBytes: 0 };
+    const text = mark + String(piece).replaceAll("\n", lineEnd);
+    const bytes = Buffer.from(text, encoding === "utf-16be" ? "utf-16le" : encoding);
+    yield encoding === "utf-16be" ? bytes.swap16() : bytes;
+    mark = "";
   }
 }

@@ -1,7 +1,7 @@
 import { jsonBody, plainJsonBytes } from "../../../client/calls/body-input.ts";
 import type { OnceBody } from "../../../client/calls/call-types.ts";
 import { silentLogger, warnOfMistakes } from "../../../client/calls/client-options.ts";
-import { utf8Text } from "../../../platform/bytes/buffers.ts";
+import { readText } from "../../../platform/bytes/text-encoding.ts";
 import { likelyMistakes } from "../lql/likely-mistakes.ts";
 import { applyToBytes } from "../lql/mutation/apply-mutations.ts";
 import { parseAsWritten } from "../lql/mutation/parse-mutations.ts";
@@ -61,7 +61,7 @@ export class Document {
   }
 
   json<T = unknown>(): T {
-    return JSON.parse(utf8Text(this.#bytes)) as T;
+    return JSON.parse(readText(this.#bytes, "the document")) as T;
   }
 
   stream(): ReadableStream<Uint8Array> {

@@ -3,6 +3,7 @@ import { statSync } from "node:fs";
 import { TLSSocket } from "node:tls";
 import type { Client } from "pg";
 import { orUndefined } from "../../../api/or-undefined.ts";
+import { readText } from "../../../platform/bytes/text-encoding.ts";
 import { readSmallFile } from "../../../platform/files/small-file.ts";
 import type { Options } from "../../../platform/postgres-options.ts";
 import { refusedLogin } from "./failures.ts";
@@ -79,8 +80,9 @@ function unmetDemand(options: Options, { method, isBound, isOther }: Login): str
 
 /** Lines are `host:port:database:user:password`. As in `psql`, a file open to others is ignored. */
 export function passwordInFile(file: string, wanted: readonly string[]): string | undefined {
-  const read = (): string => (statSync(file).mode & 0o077 ? "" : readSmallFile(file).toString());
-  for (const line of (orUndefined(read) ?? "").split(/\r?\n/)) {
+  const bytes = orUndefined(() => (statSync(file).mode & 0o077 ? undefined : readSmallFile(file)));
+  if (bytes === undefined) return undefined;
+  for (const line of readText(bytes, file).split(/\r?\n/)) {
     const fields = [...`${line}:`.matchAll(/((?:\\.|[^:\\])*):/g)].map(([, field = ""]) => field);
     const plain = fields.map((field) => field.replace(/\\(.)/g, "$1"));
     if (wanted.every((one, at) => fields[at] === "*" || plain[at] === one)) return plain[4];

@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { refuseSecret } from "../../../api/errors.ts";
 import { orUndefined } from "../../../api/or-undefined.ts";
 import { UsageError, unreadableFile } from "../../../api/usage-error.ts";
+import { toUtf8 } from "../../../platform/bytes/text-encoding.ts";
 import { readSmallFile } from "../../../platform/files/small-file.ts";
 import type { Options } from "../../../platform/postgres-options.ts";
 
@@ -102,7 +103,7 @@ function systemCas(): string[] | undefined {
 function read(name: string, file: string): Buffer {
   refuseSecret(file, `the path in ${name}`);
   try {
-    return readSmallFile(file);
+    return Buffer.from(toUtf8(readSmallFile(file), "its content"));
   } catch (error) {
     throw unreadableFile(`${name} ${file}`, error);
   }

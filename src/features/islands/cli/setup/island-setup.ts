@@ -15,7 +15,6 @@ import {
   serverValue,
 } from "../../../../cli/connection/config-file.ts";
 import { type ConnectInput, defaultStoreUrl } from "../../../../cli/connection/mode.ts";
-import { fileText } from "../../../../cli/input/input-text.ts";
 import { parseYaml } from "../../../../cli/input/yaml-json.ts";
 import { type FormatFlags, formatOf, note, writeOut } from "../../../../cli/output/output.ts";
 import { asLines } from "../../../../cli/output/plain-text.ts";
@@ -31,6 +30,7 @@ import {
   type SettingValues,
   settingReaders,
 } from "../../../../cli/serve/settings.ts";
+import { readText } from "../../../../platform/bytes/text-encoding.ts";
 import { configDirectory, homeDirectory } from "../../../../platform/files/home-directory.ts";
 import { replaceFile, writing } from "../../../../platform/files/replace-file.ts";
 import { otherLocks, withoutSecrets } from "../../../../platform/text.ts";
@@ -208,7 +208,7 @@ export async function saveSettings(setup: IslandSetup, island: SettingTexts): Pr
   const before =
     config.path === undefined
       ? "# lockd configuration. Flags and environment variables win over this file.\n"
-      : fileText(readFileSync(file), file);
+      : readText(readFileSync(file), file);
   const { yaml, document } = await parseYaml(before, `the config file ${file}`);
   if (!yaml.isMap(document.contents)) Object.assign(document, { contents: new yaml.YAMLMap() });
   // Together these let servers and TC clients coordinate, and no ordinary client.

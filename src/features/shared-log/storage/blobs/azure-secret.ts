@@ -2,7 +2,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure } from "../../../../api/errors.ts";
-import { lenientText } from "../../../../platform/bytes/text-encoding.ts";
+import { readText } from "../../../../platform/bytes/text-encoding.ts";
 import { type AzureAccess, noCredentials, tokenOf } from "./azure-access.ts";
 import { NoResponseError, type RequestProgress, withTimeouts } from "./request-timeouts.ts";
 
@@ -26,7 +26,7 @@ export async function tokenFile(file: string, access: AzureAccess): Promise<Azur
     try {
       const stats = statSync(file);
       if (!stats.isFile() || stats.size > fileBytesMax) throw new Error("is not a small file");
-      const text = lenientText(readFileSync(file), "it").trim();
+      const text = readText(readFileSync(file), "it").trim();
       const token = tokenOf(text, (why) => new Error(text === "" ? "is empty" : why));
       if (secret.value !== "" && secret.value !== token) secret.changedMs = performance.now();
       Object.assign(secret, { value: token, problem: undefined });

@@ -2,7 +2,7 @@
 
 import { failure } from "../../../../api/errors.ts";
 import { orUndefined } from "../../../../api/or-undefined.ts";
-import { encodingName, encodingOf } from "../../../../platform/bytes/text-encoding.ts";
+import { markOf } from "../../../../platform/bytes/text-encoding.ts";
 import { readSmallFile } from "../../../../platform/files/small-file.ts";
 import type { BlobSettings } from "../../../../ports/blob-settings.ts";
 import { refuseGoogle } from "../../../../storage/log-url.ts";
@@ -118,9 +118,9 @@ function ignoredSetting(
 ): string | undefined {
   const { profile, configFilepath = "~/.aws/config", filepath = "~/.aws/credentials" } = files;
   for (const file of [configFilepath, filepath]) {
-    const encoding = orUndefined(() => encodingOf(readSmallFile(file.replace(/^~/, home))));
-    if (encoding === undefined || encoding.unitBytes === 1) continue;
-    return `${file} is ignored because it is in ${encodingName(encoding)}, not UTF-8`;
+    const encoding = orUndefined(() => markOf(readSmallFile(file.replace(/^~/, home))));
+    if (encoding?.startsWith("utf-16"))
+      return `${file} is ignored because it is in UTF-16, not UTF-8`;
   }
   if (hasProfile || profile === undefined || profile === "default") return undefined;
   return `the AWS profile ${profile} is neither in ${configFilepath} nor in ${filepath}`;
