@@ -147,7 +147,7 @@ function usesDefaultNamespace(
 export interface CommandContext {
   readonly id: string;
   readonly version: string;
-  /** Invoked in the legacy long form, `lockd client ...`. */
+  /** Invoked in the long form, `lockd client ...`. */
   readonly longForm: boolean;
   /** The command is `serve` only because none was named. */
   readonly isImplicit?: boolean;

@@ -9,7 +9,7 @@ import { testEngine } from "../support/test-engine.ts";
 import { screenReaderLines } from "./support/drawing.ts";
 import { DashboardDriver } from "./support/driver.ts";
 import { liveDashboard } from "./support/live-dashboard.ts";
-import { sampleLetter, sampleNowMs, sampleQueues } from "./support/sample-data.ts";
+import { sampleLetter, sampleNowMs } from "./support/sample-data.ts";
 
 const queue = "hooks";
 const folder = "/srv/applications/the-shop/releases/current/packages/notifications/src";
@@ -170,16 +170,6 @@ test("file and line stay on one line at any width, and stderr stays text", async
     expect(screen).toContain("send-hook.ts:12:9)");
     expect(screen).toMatch(/stderr:\n +one\n +�\[2Jtwo/);
   }
-});
-
-test("an older server's retries are unknown, not none", () => {
-  const queues = sampleQueues.slice(0, 1).map((one) => {
-    return { ...one, ready: 0, inFlight: 0, dead: 0, delayed: 7, retrying: undefined };
-  });
-  const driver = new DashboardDriver().poll({ ...calm, queues });
-  expect(driver.screen).toMatch(/Nothing known is stuck: .*which delayed jobs have[\s─┐│]+failed/);
-  expect(driver.type("3").screen).toMatch(/DELAY +RETRY .* 7 +\? /s);
-  expect(screenReaderLines(driver.state).join()).toContain("7 delayed (retries unknown)");
 });
 
 test("a job that fails and is tried again at once is mentioned for a minute", () => {

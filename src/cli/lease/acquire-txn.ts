@@ -209,7 +209,6 @@ export async function mayBeDistributed(
   call: LockdCall,
 ): Promise<boolean> {
   if (txn.txnLocal !== undefined) return false;
-  // Go and 0.1.0 servers do not have this call.
   const status = await orUnknown(lockd.islands.status({}, call));
   return status?.selfEndpoint !== undefined;
 }

@@ -16,9 +16,8 @@ function untilText(message: QueuedMessage): string {
   return isHeldUntilDecided(message) ? "decided" : isoTime(message.notVisibleUntilUnix);
 }
 
-function startedText({ state, startedAtUnix }: QueuedMessage): string {
-  if (state !== "in_flight") return "-";
-  return startedAtUnix === undefined ? "?" : isoTime(startedAtUnix);
+function startedText({ startedAtUnix }: QueuedMessage): string {
+  return startedAtUnix === undefined ? "-" : isoTime(startedAtUnix);
 }
 
 function progressText({ progress }: QueuedMessage): string {

@@ -36,7 +36,7 @@ export async function extendWithProgress(
   const fields = { ...request, progress: progressInput(progressText) };
   try {
     const queues = await connect();
-    // A report needs no etag, but --extend and older servers do, and a worker keeps changing it.
+    // A report needs no etag, but --extend does, and a worker keeps changing it.
     const result = await withCurrentEtag(fields, (current) => queues.extend(current, call));
     if (result.droppedProgress !== undefined) warn(result.droppedProgress);
     return result;

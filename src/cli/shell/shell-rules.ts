@@ -160,7 +160,7 @@ export function shellTxn(shell: ShellView): ShellTxn | undefined {
   if (txnId === state.txn?.txnId) return state.txn;
   // After `release --output env`, a run's command is back in the run's transaction.
   if (txnId === env.LOCKD_TXN_ID && env.LOCKD_LEASE_ID) return { txnId, origin: "runner" };
-  // The variables of a lease may come from another machine, or from an earlier release.
+  // The variables of a lease may come from another machine.
   const isOfLease = lastLeaseId(shell) !== state.leaseId;
   const { command = isOfLease ? "acquire" : "begin" } = shell.history(txnId).start ?? {};
   return { txnId, origin: command === "begin" ? "begin" : "other" };
@@ -207,7 +207,7 @@ export function isTxnSpent(shell: ShellView, { txnId, origin }: ShellTxn): boole
   if (staged.length > 0) return false;
   // A script may go on at another store after its commit, or once the outcome has been swept.
   if (outcome !== undefined) return asked !== undefined || outcome === "commit";
-  // A step on another machine has left no event. After a long loop, an old release has none either.
+  // A step on another machine has left no event. A summary may have left some out.
   const own = shell.state.leases.filter((lease) => lease.txnId === txnId && omitted.size === 0);
   const leaseIds = [...acquiredBy.keys(), ...own.map(({ leaseId }) => leaseId)];
   // Background jobs that start after `acquire; release` must not share its transaction.

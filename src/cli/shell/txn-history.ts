@@ -11,7 +11,7 @@ export interface StagedChange {
   readonly name: string;
   readonly leaseId?: string | undefined;
   readonly location: string;
-  /** Absent for a new state, for a message, and in the events of 0.6.0 or before. */
+  /** Absent for a new state, and for a message. */
   readonly action?: "remove" | "attach" | "detach" | "metadata" | undefined;
   /** The temporary file of a message that was taken. It is deleted at the outcome. */
   readonly payloadFile?: string | undefined;
@@ -36,8 +36,7 @@ export type LeaseEvent =
       readonly by: Ancestors;
       /** Set with `--txn-id`, where no variable may say where the lease is. */
       readonly location?: string | undefined;
-      /** Absent in the events of 0.7.0 or before. */
-      readonly expiresAtUnix?: number | undefined;
+      readonly expiresAtUnix: number;
     }
   | { readonly kind: "released"; readonly leaseId: string }
   /** A lease that no longer fits into the shell's variable. */
@@ -138,7 +137,7 @@ function addEvent(history: TxnHistory, event: TxnEvent): void {
   else if (event.kind === "acquired") {
     history.acquiredBy.set(event.leaseId, event.by);
     if (event.location !== undefined) history.heldAt.set(event.leaseId, event.location);
-    history.grantedUntil.set(event.leaseId, event.expiresAtUnix ?? 0);
+    history.grantedUntil.set(event.leaseId, event.expiresAtUnix);
   } else if (event.kind === "overflow") {
     // A search of the whole file repeats some leases, and has their true order.
     history.overflow.delete(event.lease.leaseId);

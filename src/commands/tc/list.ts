@@ -15,7 +15,7 @@ export default class TcList extends ClusterCommand {
     "their outcomes. LAG counts the votes and outcomes that are yet to be " +
     "sent there. While an island has old undecided transactions, no voter can delete outcomes. " +
     "An island's version is that of the server that owns its store. It is unknown while that " +
-    "server is silent, or if the server that you ask is from before 0.4.0. " +
+    "server is silent. " +
     "Islands are shown by their --island-name, or else as the config file or a context names them.";
   static override hiddenAliases = ["tc:ls"];
   static override examples = [

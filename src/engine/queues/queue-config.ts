@@ -8,7 +8,6 @@
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import type * as api from "../../api/queues.ts";
-import { pause, unasked } from "../../ports/clock.ts";
 import type { EnginePorts } from "../../ports/engine-ports.ts";
 import { type View, type Write, whileAbsent } from "../records/decision.ts";
 import { jsonCodec } from "../records/envelope.ts";
@@ -19,9 +18,6 @@ import { topics } from "../topics.ts";
 import { nameOf, type QueueId } from "./message.ts";
 
 export const queueConfigPrefix = "qs/";
-
-/** Milliseconds for which a process of 0.3.0 delivers by its copy alone. A change outwaits them. */
-export const configMaxAgeMs = 500;
 
 /**
  * Milliseconds by which a delivery may be late without delaying the next ones, because timers and
@@ -153,7 +149,6 @@ export class LiveConfig {
     request: api.ConfigureRequest,
     others: readonly Write[] = [],
   ) {
-    const { store, clock } = this.#ports;
     const newRate = request.rate === undefined ? undefined : parseRate(request.rate);
     const result = await records.change((view) => {
       const old = this.#readIn(view);
@@ -162,9 +157,7 @@ export class LiveConfig {
       const write = this.#write({ paused, rate, lastMs: rate && old.lastMs });
       return { kind: "write", writes: [write, ...others], result: { paused, rate: rate?.text } };
     });
-    store.log?.notifications?.notify(topics.queue(this.#target));
-    const restricts = request.paused === true || newRate !== undefined;
-    if (restricts && !store.capabilities.exclusive) await pause(unasked(clock), configMaxAgeMs);
+    this.#ports.store.log?.notifications?.notify(topics.queue(this.#target));
     return result;
   }
 

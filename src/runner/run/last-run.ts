@@ -166,7 +166,6 @@ export class LastRun {
     const status = await lease.keyStatus(call).catch((error: unknown) => {
       if (!(error instanceof LockdError)) throw error;
     });
-    // A status without a token is from a Go server, and its remaining time is by our clock.
     const { expiresAtUnix = lease.expiresAtUnix, remainingMs = ttlSeconds * 1_000 } =
       status?.fencingToken === lease.fencingToken ? status : {};
     this.#storeAheadMs = expiresAtUnix * 1_000 - remainingMs - clock.nowMs();

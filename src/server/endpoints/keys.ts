@@ -28,8 +28,8 @@ async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
 }
 
 /**
- * Clients of 0.2.0 fold the keys of a transaction themselves, and would use one lease for two keys.
- * They are known by naming the kind of their transaction. @throws invalid_namespace
+ * A client that names the kind of its transaction must say that it keeps case: one that folds the
+ * keys of a transaction itself would use one lease for two keys. @throws invalid_namespace
  */
 export async function refuseExactNamespace(lockd: Pick<Lockd, "queries">, request: AcquireRequest) {
   const { namespace, keys } = await lockd.queries.namespaceConfig({ namespace: request.namespace });

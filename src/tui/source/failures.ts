@@ -18,7 +18,7 @@ const word = new RegExp(String.raw`(${quotedValue.source}|[\w@#]+(?:[.+-][\w@]+)
 /** A few values that recur, such as HTTP statuses, are different causes rather than ids. */
 const variantsMax = 4;
 
-/** False if it was deferred or delivered since. An older server tells only by the error. */
+/** False if it was deferred or delivered since. After its pause, only the error tells. */
 export function hasFailed(message: ListedMessage): boolean {
   return "diedAtUnix" in message || message.retrying === true || message.lastError !== undefined;
 }

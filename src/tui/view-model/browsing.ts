@@ -43,7 +43,7 @@ export function nextSearch({ subject, detail }: Page): KeySearch | QueueSearch |
   const { dead = firstListPage, live = firstListPage } = cursors.at(-1) ?? {};
   const next = {
     dead: nextListPage(dead, detail.dead),
-    live: detail.live ? nextListPage(live, detail.live) : live,
+    live: nextListPage(live, detail.live),
   };
   return (next.dead.after ?? next.live.after)
     ? { ...subject, cursors: [...cursors, next] }

@@ -76,7 +76,7 @@ function pageToLoad(page: Page): Page | undefined {
   const { failures: sample, dead, live } = detail;
   const cost = sample
     ? sample.messages + sample.letters
-    : (live?.looked ?? 0) + dead.looked * (subject.filter ? letterCost : 1);
+    : live.looked + dead.looked * (subject.filter ? letterCost : 1);
   if (cost <= Math.max(1, polls) * messagesPerPoll) return anew;
   return sample && { ...page, subject: { ...subject, sample } };
 }

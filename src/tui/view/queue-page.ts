@@ -68,15 +68,14 @@ export function queuePage(
     row(letter, letter.diedAtUnix, cut(failureText(letter), textWidthMax));
   }
   const total = ready + delayed + inFlight;
-  if (live === undefined) out.heading("this server is too old to show the other messages");
-  else if (total + live.looked > 0) {
+  if (total + live.looked > 0) {
     const extent = extentText(live, from?.live, isSearch, totalText(summary, "messages", total));
     out.heading(`messages: ${extent}`);
   }
-  for (const message of live?.items ?? []) {
+  for (const message of live.items) {
     row(message, message.enqueuedAtUnix, messageText(out, message));
   }
-  if (dead.cursor ?? live?.cursor) out.gap().text("down loads more, End looks on", "faint");
+  if (dead.cursor ?? live.cursor) out.gap().text("down loads more, End looks on", "faint");
 }
 
 /** What is stuck about a queue, or about one of its messages, and what to do. */
@@ -124,9 +123,8 @@ function countFields(out: PanelWriter, { summary, stats }: QueueDetail, state: D
 }
 
 /** Follows the number of delayed messages. */
-export function retryingText({ delayed, retrying }: QueueSummary): string {
-  if ((retrying ?? delayed) === 0) return "";
-  return retrying === undefined ? " (retries unknown)" : ` (${grouped(retrying)} retrying)`;
+export function retryingText({ retrying }: QueueSummary): string {
+  return retrying ? ` (${grouped(retrying)} retrying)` : "";
 }
 
 function totalText(summary: QueueSummary, kind: "messages" | "dead", count: number): string {

@@ -14,8 +14,7 @@ import { backlogCell, currentRate } from "./trends.ts";
 function messages(name: "ready" | "delayed" | "retrying" | "inFlight" | "dead", tone: Tone) {
   return (queue: QueueSummary): Span => {
     const isLowerBound = isAtLeast(queue, name === "dead" ? "dead" : "messages");
-    if (queue[name] === undefined) return span(queue.delayed > 0 ? "?" : "0", "faint");
-    const count = countCell(queue[name], tone);
+    const count = countCell(queue[name] ?? 0, tone);
     return isLowerBound ? span(`${count.text}+`, count.tone) : count;
   };
 }
@@ -59,7 +58,7 @@ export function queueTable(
   const { columns } = state.size;
   const hasDelays = shown.some(({ delayed }) => delayed > 0);
   // Retries are a part of the delayed messages.
-  const hasRetries = shown.some(({ retrying, delayed }) => (retrying ?? delayed) > 0);
+  const hasRetries = shown.some(({ retrying }) => retrying);
   // A pause or a rate follows the name, unless its column fits beside the counts.
   const longest = Math.max(0, ...shown.map((queue) => deliveryText(queue).length));
   const deliveryWidth = Math.max(longest, "DELIVERY".length);

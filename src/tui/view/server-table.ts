@@ -54,7 +54,7 @@ export function serverTable(context: RenderContext): readonly Line[] {
       "UP",
       7,
       ({ snapshot, phase }) =>
-        phase !== "live" || snapshot?.uptimeMs === undefined ? "-" : ageText(snapshot.uptimeMs),
+        phase !== "live" || snapshot === undefined ? "-" : ageText(snapshot.uptimeMs),
       { minWindowWidth: 52 },
     ),
     column("LOAD", 10, ({ snapshot }) => (snapshot ? loadTexts[snapshot.qrfState] : "-"), {

@@ -143,8 +143,8 @@ function totalsOf(state: DashboardState): string {
     return `${compact(total)}${isOpen ? "+" : ""}`;
   };
   const open = (isOpen: boolean, text: string) => (isOpen ? text.replace(" ", "+ ") : text);
-  const keys = all.reduce((before, one) => before + (one.counts?.keysHeld ?? one.leases.length), 0);
-  const staged = all.reduce((before, one) => before + (one.counts?.staged ?? 0), 0);
+  const keys = all.reduce((before, one) => before + one.counts.keysHeld, 0);
+  const staged = all.reduce((before, one) => before + one.counts.staged, 0);
   const held = open(!all.every((one) => one.complete), `${counted(keys, "key")} held`);
   const messages = `${sum("ready", "messages")} ready and ${sum("inFlight", "messages")} in flight`;
   const txns = new Set(all.flatMap((one) => one.transactions.map(({ txnId }) => txnId))).size;

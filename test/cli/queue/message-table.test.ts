@@ -32,14 +32,13 @@ test.each([
   expect(payloadStartText(messageWith(payload), 30)).toBe(text);
 });
 
-test("new columns follow those that scripts may cut, and an old server's start is unknown", () => {
+test("new columns follow those that scripts may cut", () => {
   const running = messageWith("x", { state: "in_flight", owner: "w", unique: "u" });
-  const rows = messageTable([running, { ...running, startedAtUnix: 5 }])
+  const rows = messageTable([{ ...running, startedAtUnix: 5 }])
     .trim()
     .split("\n");
   expect(rows.map((row) => row.split(/ +/).slice(7))).toEqual([
     ["OWNER", "UNIQUE", "STARTED", "PAYLOAD"],
-    ["w", "u", "?", "x"],
     ["w", "u", "1970-01-01T00:00:05Z", "x"],
   ]);
 });

@@ -34,7 +34,12 @@ function lease(leaseId: string, key = leaseId, namespace = "default"): ShellLeas
   return { namespace, key, leaseId, txnId, location, fencingToken: 1, ttlSeconds: 30, target: {} };
 }
 
-const acquired = (leaseId: string, by = [caller]): TxnEvent => ({ kind: "acquired", leaseId, by });
+const acquired = (leaseId: string, by = [caller]): TxnEvent => ({
+  kind: "acquired",
+  leaseId,
+  by,
+  expiresAtUnix: 0,
+});
 const released = (leaseId: string): TxnEvent => ({ kind: "released", leaseId });
 const overflow = (one: ShellLease): TxnEvent => ({ kind: "overflow", lease: one });
 const staged = (leaseId: string, by = [caller]) =>

@@ -2,7 +2,6 @@
 import { expect, test } from "vitest";
 import { pagesOf } from "../../../src/api/call.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { configMaxAgeMs } from "../../../src/engine/queues/queue-config.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
 import { pause } from "../../../src/ports/clock.ts";
 import { identityOf } from "../../conformance/queue-fixture.ts";
@@ -19,12 +18,7 @@ function twoProcesses(exclusive = false) {
   const store = new ScriptedStore({ exclusive });
   const start = () => testEngine({ store, clock, random: systemRandom() }).engine;
   const one = start();
-  const configure = async (change: object) => {
-    const done = one.queues.configure({ queue, ...change });
-    await settled();
-    await clock.advance(configMaxAgeMs);
-    await done;
-  };
+  const configure = (change: object) => one.queues.configure({ queue, ...change });
   return { clock, store, one, other: exclusive ? one : start(), start, configure };
 }
 

@@ -108,14 +108,6 @@ test.for([{}, { inTransaction: true }, { take: { queue: "in", owner: "w", withSt
   },
 );
 
-test("with a permanent exit code, a server that is too old is asked for no message", async () => {
-  await put(1);
-  vi.spyOn(engine.queues, "nack").mockRejectedValue(failure("server_too_old", "upgrade it"));
-  const running = worker(["true"], {}, { permanentExit: 65 }).run();
-  await expect(running).rejects.toMatchObject({ code: "server_too_old" });
-  expect(requests).toEqual([]);
-});
-
 test("pauses after a commit with SQL has failed, which returns the message at once", async () => {
   await put(1);
   const ownClock = new RunClock();

@@ -1,7 +1,7 @@
 /** A real engine as the dashboard sees it. */
 import { afterEach, expect, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
-import type { KeyAddress, Lockd } from "../../../src/api/lockd.ts";
+import type { Lockd } from "../../../src/api/lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import type { Snapshot } from "../../../src/tui/source/dashboard-source.ts";
 import { lockdSource } from "../../../src/tui/source/lockd-source.ts";
@@ -174,15 +174,6 @@ test("a retry of all reports a message that cannot be read", async () => {
   await expect(source.act(action, signal)).rejects.toMatchObject({ code: "store_corrupt" });
 });
 
-test("a 0.1.0 server shows its dead letters, though not its other messages", async () => {
-  const { engine, source } = observed(async () => sampleSnapshot());
-  const messageId = await buried(engine, "a");
-  const queue = await source.detail({ kind: "queue", ...jobs }, signal);
-  expect(queue).toMatchObject({ dead: { items: [{ messageId }] }, live: undefined });
-  const letter = await source.detail({ kind: "message", ...jobs, messageId }, signal);
-  expect(letter).toMatchObject({ payload: { lines: ["a"] } });
-});
-
 test("a letter that died after the question stays, though its message is the oldest", async () => {
   const { engine, clock, source } = made();
   await engine.queues.enqueue({ ...jobs, maxAttempts: 1 }, Buffer.from("slow"));
@@ -207,14 +198,11 @@ test("a release ends no more leases of a transaction than its question said", as
   expect(await engine.status({ key: "b" })).toMatchObject({ held: false });
 });
 
-/** Wraps the engine with a fake overview, or with the error that Go servers return for it. */
+/** Wraps the engine with a fake overview. */
 function observed(overview: () => Promise<Snapshot>) {
   const { engine, clock } = made();
-  const changes = () => Promise.reject(failure("not_found", "there is no /v1/x/events here"));
   const lockd = {
-    observation: { overview, changes, messages: changes },
-    describe: (request: KeyAddress) => engine.describe(request),
-    queries: engine.queries,
+    observation: { overview, messages: async () => ({ messages: [], more: false }) },
     queues: engine.queues,
     schedules: engine.schedules,
     transactions: engine.transactions,
@@ -230,31 +218,7 @@ test("an overview is shown as it is", async () => {
   );
 });
 
-test("without an overview, the snapshot is built from queries and descriptions", async () => {
-  const none = () => Promise.reject(failure("not_found", "there is no /v1/x/overview here"));
-  const { engine, source } = observed(none);
-  for (const key of ["b", "a", "free", "c"]) {
-    const lease = await engine.acquire({ key, owner: `web-${key}` });
-    await engine.update({ ...lease, release: "commit" }, Buffer.from("{}"));
-  }
-  for (const [key, ttlSeconds] of [
-    ["a", 90],
-    ["b", 60],
-    ["c", 75],
-  ] as const) {
-    await engine.acquire({ key, owner: `web-${key}`, ttlSeconds });
-  }
-  const snapshot = await source.poll(everything, signal);
-  expect(snapshot.leases.map(({ key }) => key)).toEqual(["b", "c", "a"]);
-  expect(snapshot).toMatchObject({ complete: false, counts: undefined, mode: "server" });
-  const byName = await source.poll({ ...everything, order: "name", filter: "WEB-" }, signal);
-  expect(byName.leases.map(({ key }) => key)).toEqual(["a", "b", "c"]);
-  const one = await source.poll({ ...everything, filter: "web-c" }, signal);
-  expect(one.leases.map(({ key }) => key)).toEqual(["c"]);
-  expect(await source.follow(undefined, signal)).toBeUndefined();
-});
-
-test("any other failure of the overview fails the poll", async () => {
+test("a failure of the overview fails the poll", async () => {
   const { source } = observed(() => Promise.reject(failure("shutdown_draining", "ends")));
   await expect(source.poll(everything, signal)).rejects.toMatchObject({
     code: "shutdown_draining",

@@ -215,7 +215,7 @@ export class FakeSource implements DashboardSource {
     };
     const awaited = [sampleStatus(4, ["anna", "bob", "carl", "dora"])];
     const letters = [sampleLetter("emails", 1, "552 the mailbox of anna is full")];
-    const whole = { ...snapshot, awaited, letters, counts: { liveLeases: keys + 88, ...counts } };
+    const whole = { ...snapshot, awaited, letters, counts };
     if (this.#options.withoutQueues !== true) return whole;
     const detail = "the store is busy; try again";
     const trouble = [{ part: "queues", code: "store_unavailable", detail }] as const;

@@ -60,13 +60,6 @@ describe("the first screen", () => {
     expect(answered(driver)).toMatchObject([{ action: { diedByUnix: sampleNowMs / 1000 } }]);
   });
 
-  test("a 0.1.0 server's waiters are counted, though not named", () => {
-    const snapshot = { ...healthy, leases: [sampleLease(1, { waiters: 3 })], counts: undefined };
-    expect(new DashboardDriver().poll(snapshot).screen).toMatch(
-      /3 waiting for 1 key.*order-000001.* 3 waiting/s,
-    );
-  });
-
   test("is calm only about what it has seen", () => {
     expect(new DashboardDriver().poll(healthy).screen).toContain("✓ Nothing is stuck");
     const failure = { code: "transport", detail: "gone" };
@@ -164,6 +157,7 @@ describe("a page", () => {
       summary,
       stats: { waitingConsumers: 0 },
       dead: { items: letters, looked: 2 },
+      live: { items: [], looked: 0 },
       damaged: [],
     };
     const driver = new DashboardDriver({ writable: true }).poll(dead).type("3").press("enter");

@@ -5,9 +5,7 @@ import { warnAndConfirm } from "../../../cli/input/prompt.ts";
 import { writeNamespaceConfig } from "../../../features/query/cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
 
-const consequence =
-  "This cannot be undone. lockd 0.1.0 ignores it, and from then on 0.2.0 refuses the whole " +
-  "store and its backups. Stop or upgrade such servers and programs first.";
+const consequence = "This cannot be undone.";
 
 export default class NamespaceSetKeys extends BaseCommand {
   static override summary = "Make upper and lower case differ in the keys of a namespace";

@@ -1,21 +1,15 @@
 import { UsageError } from "../../../api/usage-error.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags, keyFlags, optionalArg, outputFlag } from "../../../cli/flags.ts";
-import { warnAndConfirm } from "../../../cli/input/prompt.ts";
 import { secondsInput } from "../../../cli/queue/queue-input.ts";
 import { writeNamespaceConfig } from "../../../features/query/cli/query.ts";
 import { firstGiven } from "../../../platform/values.ts";
-
-const consequence =
-  "A retention locks out lockd 0.3.0 and older for good: they refuse the whole store and its " +
-  "backups. Upgrade every server, standby and program that opens the store first. Clients of a " +
-  "server may stay as they are.";
 
 export default class NamespaceSetRetention extends BaseCommand {
   static override summary = "Delete the records of empty keys that nobody has held for some time";
   static override description =
     "The sweep deletes the record of a key that has no state and no attachment. Its tokens and " +
-    `versions still never repeat. It needs the right ALL=rw. ${consequence} Asks on a terminal.`;
+    "versions still never repeat. It needs the right ALL=rw.";
   static override hiddenAliases = ["ns:set:retention"];
   static override examples = [
     "lockd namespace set retention 30d -n orders",
@@ -24,7 +18,7 @@ export default class NamespaceSetRetention extends BaseCommand {
   static override args = { time: optionalArg("from 1s to 3650d; or none, to keep them for ever") };
   static override flags = {
     namespace: keyFlags.namespace,
-    yes: Flags.boolean({ char: "y", description: "do not ask" }),
+    yes: Flags.boolean({ char: "y", description: "has no effect" }),
     output: outputFlag("json", "text"),
   };
 
@@ -36,7 +30,6 @@ export default class NamespaceSetRetention extends BaseCommand {
     if (!isOff && !retentionSeconds) {
       throw new UsageError("give a time such as 30d, or none to keep the records of keys for ever");
     }
-    if (!isOff) await warnAndConfirm(consequence, "Turn the retention on?", flags.yes);
     const request = { namespace: firstGiven(flags.namespace), retentionSeconds };
     const { lockd } = await this.connect();
     await writeNamespaceConfig(flags, await lockd.queries.setNamespaceConfig(request, this.call));

@@ -8,9 +8,7 @@ export function isAboutStore(error: unknown): boolean {
   return error instanceof LockdApiError && /^(node_passive$|store_)/.test(error.code);
 }
 
-/**
- * What the server itself knows, also as a standby. Undefined for a store or a Go or 0.1.0 server.
- */
+/** What the server itself knows, also as a standby. Undefined for a store. */
 export async function haStatusOf(
   lockd: Lockd,
   call?: LockdCall,

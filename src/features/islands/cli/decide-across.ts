@@ -12,7 +12,7 @@ export async function withHashes(
   { input, connection: { lockd, mode } }: TxnConnection,
   participants: readonly TxnParticipant[],
 ): Promise<readonly TxnParticipant[]> {
-  // Servers of 0.1.0 know neither call, and the registry is closed to plain clients.
+  // The names are optional here, and the registry is closed to plain clients.
   const status = await lockd.islands.status({}).catch(() => undefined);
   const isIsland = status?.selfEndpoint !== undefined;
   const registry = isIsland ? await lockd.cluster.registry({}).catch(() => undefined) : undefined;

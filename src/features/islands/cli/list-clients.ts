@@ -28,7 +28,7 @@ function rowsOf({ clients, revoked }: KnownClients) {
     });
 }
 
-/** @throws invalid_bundle, server_too_old, errors of the store */
+/** @throws invalid_bundle, errors of the store */
 export async function listClients(flags: SourceFlags, input: ConnectInput): Promise<void> {
   const known = await knownClients(input, await sourceOf(flags, input.env));
   if (known.failure !== undefined) throw known.failure;

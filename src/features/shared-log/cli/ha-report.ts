@@ -38,8 +38,7 @@ export async function ownerProbes({ mode, credentials }: Connection) {
 
 function cellsOf({ endpoint, status, error }: StoreServer): string[] {
   if (status === undefined) {
-    const failure = error?.startsWith("store_failed") === true ? "store failed" : "no response";
-    const state = error === undefined ? "too old to say" : failure;
+    const state = error?.startsWith("store_failed") === true ? "store failed" : "no response";
     return [endpoint, state, "-", "-", "-", "-"];
   }
   const { active, mode, frame, behindMs, owner } = status;

@@ -63,7 +63,7 @@ export async function serverFindings(server: ServerToCheck): Promise<Finding[]> 
     const found = sampleFindings(label, { overview, sentAtMs, receivedAtMs: Date.now() });
     // The overview has only the first transactions, and those in doubt may come after them.
     if (overview.moreTransactions) found.push(...(await inDoubtFindings(lockd)));
-    const { version, role } = await ownFindings(server, overview);
+    const { version, role } = await ownFindings(server);
     return [...found, ...version, ...role, ...(await clusterFindings(server))];
   } catch (error) {
     const code = error instanceof LockdError ? error.code : "";
@@ -81,10 +81,10 @@ export async function serverFindings(server: ServerToCheck): Promise<Finding[]> 
  * Requests the server's own role and version, because a standby refuses the overview or forwards it
  * to the owner.
  */
-async function ownFindings({ label, lockd, version }: ServerToCheck, overview?: Overview) {
+async function ownFindings({ label, lockd, version }: ServerToCheck) {
   const ha = await haStatusOf(lockd);
   return {
-    version: serverVersionFindings(label, version, { ha, overview }),
+    version: serverVersionFindings(label, version, ha?.version),
     role: ha ? roleFinding(label, ha) : [],
   };
 }
@@ -104,7 +104,6 @@ export function unnamedOwnerFindings(
 }
 
 async function clusterFindings({ label, lockd, version }: ServerToCheck): Promise<Finding[]> {
-  // Go and 0.1.0 servers do not have this call.
   const status = await lockd.islands.status({}).catch(() => undefined);
   if (status === undefined) return [];
   return [...islandFindings(label, status), ...islandVersionFindings(status, version)];

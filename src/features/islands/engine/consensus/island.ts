@@ -212,7 +212,7 @@ export class Island implements api.Islands {
     return page;
   }
 
-  /** An island that is standalone does not respond, so that not even a 0.2.0 server invites it. */
+  /** An island that is standalone does not respond, so that no other island invites it. */
   standing(request: api.AcceptorReportRequest): Promise<api.AcceptorReport> {
     return this.options.node.isStandalone
       ? Promise.reject(standaloneError())

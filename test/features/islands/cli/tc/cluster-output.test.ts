@@ -113,9 +113,7 @@ describe("the versions in tc list", () => {
   it.each([
     ["one version", current, current, ["1.0.0: eu, us"]],
     ["two versions", current, { version: "1.1.0" }, ["1.0.0: eu", "1.1.0: us"]],
-    ["an island of 0.3.0", current, {}, ["1.0.0: eu", "0.3.0 or earlier: us"]],
     ["a silent island", current, { reachable: false }, ["1.0.0: eu", "unknown: us"]],
-    ["the view of 0.3.0", {}, {}, ["0.3.0 or earlier: eu", "unknown: us"]],
   ])("%s", (_, asked, other, lines) => {
     expect(textOf(asked, other)).toContain(`\nversion  ${lines.join("\n         ")}\n\n`);
   });
