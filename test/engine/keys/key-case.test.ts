@@ -50,7 +50,7 @@ test("a key without capitals costs no read of its namespace, and others only one
   expect(await reads("C")).toBe(2);
 });
 
-test("a restored namespace is exact, in a store format that 0.2.0 refuses", async () => {
+test("a restored namespace is exact, in a store whose mark has format 3", async () => {
   const { engine } = testEngine();
   await engine.queries.setNamespaceConfig(exact);
   const backup = await bytesOf(await engine.backups.save({ namespaces: ["default"] }));
@@ -63,5 +63,5 @@ test("a restored namespace is exact, in a store format that 0.2.0 refuses", asyn
   await restored.acquire(take);
   expect(keysIn(store)).toEqual(["k/default/Ab"]);
   const mark = JSON.parse(String(store.objects.get(".lockd/restored")?.bytes));
-  expect(mark).toMatchObject({ v: "2 (with exact namespaces)", isWhole: true });
+  expect(mark).toMatchObject({ v: expect.stringMatching(/^3 /), isWhole: true });
 });

@@ -274,10 +274,4 @@ describe("a store that goes back", () => {
     expect((await readRestoreMark(store))?.tokenFloor).toBeGreaterThanOrEqual(6 * tokenJumpMin);
     expect(String(store.objects.get(".lockd/restored")?.bytes)).toContain("retention");
   });
-
-  test("an exact namespace does not weaken the lock-out", async () => {
-    const { engine, store } = await withRetention();
-    await engine.queries.setNamespaceConfig({ namespace: "ids", keys: "exact" });
-    expect(String(store.objects.get(".lockd/restored")?.bytes)).toContain("retention");
-  });
 });

@@ -19,9 +19,8 @@ test.each(["multi-process", "exclusive"] as const)(
       rmSync(directory, { recursive: true });
     });
     const format = db.prepare("SELECT value FROM meta WHERE key = 'format'").pluck();
-    await raiseMarkFormat(store, "exact");
     expect(format.get()).toBe(1);
-    await raiseMarkFormat(store, "retention");
+    await raiseMarkFormat(store);
     expect(format.get()).toBe(4);
   },
 );

@@ -44,7 +44,7 @@ export async function restoreInline(
   try {
     await restore.refuseFilled(store);
     frames = new format.FrameReader(source);
-    const header = await format.readHeader(frames);
+    const header = await restore.readRestorableHeader(frames);
     try {
       if (header.keyId !== undefined) frames.cipher = await backupCipher(header.keyId, encryption);
     } catch (error) {

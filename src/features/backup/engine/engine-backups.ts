@@ -10,7 +10,7 @@ import { configName } from "../../../engine/keys/namespace-settings.ts";
 import { oneChunk } from "../../../engine/keys/state/body-intake.ts";
 import { keepPrefix, outcomePrefix } from "../../../engine/queues/kept-outcomes.ts";
 import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../../../engine/queues/message.ts";
-import { readRestoreMark, unfinished } from "../../../engine/records/store-mark.ts";
+import { readStoredMark, unfinished } from "../../../engine/records/store-mark.ts";
 import { clientsIn, clientsName } from "../../../engine/revocations/client-list.ts";
 import { revokedName, serialsIn } from "../../../engine/revocations/revoked-serials.ts";
 import { callStore, isDamage, scanPages, unlessDamaged } from "../../../engine/store-failure.ts";
@@ -52,7 +52,7 @@ export class EngineBackups implements Backups {
   async save({ namespaces = [] }: BackupRequest): Promise<BodyOutStream> {
     const { store, clock, defaultNamespace, version, backendHash } = this.#deps;
     const chosen = [...new Set(namespaces.map((one) => normalizeNamespace(one, defaultNamespace)))];
-    const mark = await readRestoreMark(store);
+    const { mark, needs } = (await readStoredMark(store)) ?? {};
     if (mark?.isWhole === false) throw unfinished(store.label, mark);
     const snapshot = await callStore(() => store.snapshot());
     try {
@@ -71,7 +71,7 @@ export class EngineBackups implements Backups {
       const atSnapshot = { wallMs: () => createdAtMs, steps: clock.steps ?? [] };
       const pacer = this.#deps.scans.newPacer();
       const input = { snapshot, source, damaged, clock: atSnapshot, pacer };
-      const bytes = writeBackup(input, new FrameWriter(cipher), {
+      const bytes = writeBackup(input, new FrameWriter(cipher, needs !== undefined), {
         createdAtMs,
         ...(version === undefined ? {} : { lockd: version }),
         ...(keyId === undefined ? { encoding: "plain" } : { encoding: "encrypted", keyId }),
@@ -79,6 +79,7 @@ export class EngineBackups implements Backups {
         island: backendHash,
         otherIslands: await this.#deps.hasOtherIslands(),
         keepsWindows: true,
+        ...(needs === undefined ? {} : { needs }),
         tokenFloor: mark?.tokenFloor ?? 0,
         ...("value" in revoked && revoked.value.length > 0 && { revoked: revoked.value }),
         ...("value" in clients && clients.value.length > 0 && { clients: clients.value }),

@@ -5,6 +5,7 @@
  */
 import { failure } from "../../../api/errors.ts";
 import type { EncryptionOptions } from "../../../ports/encryption-options.ts";
+import { checkStoredMark, markName } from "../../../ports/needed-version.ts";
 import type { PersistentStore } from "../../../ports/persistent-store.ts";
 import { listLimitMax } from "../../../ports/store.ts";
 import type { StorageKeys } from "../../../security/storage-keys.ts";
@@ -21,6 +22,7 @@ import {
 } from "./encryption-metadata.ts";
 import { keyById, keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
 import { Reencryption, type ReencryptionCounts } from "./reencryption.ts";
+import { ValueCipher } from "./value-cipher.ts";
 
 interface EncryptOptions {
   readonly encryption: EncryptionOptions;
@@ -65,6 +67,7 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
   for (const erasesOldData of changed ? [false, true] : []) {
     const store = await openPersistentStore(url, { accessMode: "exclusive", erasesOldData, log });
     try {
+      await checkMark(store, roots);
       const target = await writeStartMetadata(store, roots);
       const work = new Reencryption(store, {
         keys: keysOfStore(roots, target),
@@ -127,6 +130,16 @@ function rootKeysOf(
     "run 'lockd auth new ca' and 'lockd auth new server', name one with --bundle, " +
     "or name a key with --storage-key-file";
   throw failure("invalid_bundle", `encrypting needs a server bundle: ${report}; ${advice}`);
+}
+
+/** During a conversion, the mark may still be plaintext. @throws store_version_unknown */
+async function checkMark(store: PersistentStore, roots: StorageKeys): Promise<void> {
+  const { label, encryptionMetadata } = store;
+  const bytes = (await store.get(markName))?.bytes;
+  checkStoredMark(label, bytes);
+  if (encryptionMetadata === undefined) return;
+  const keys = keysOfStore(roots, decodeMetadata(encryptionMetadata, label));
+  checkStoredMark(label, bytes, new ValueCipher(keys));
 }
 
 /** Lists the active key, and marks a plaintext store as being converted. */

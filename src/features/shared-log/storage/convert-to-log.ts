@@ -29,9 +29,17 @@ import { openLogStore } from "./log/open-log.ts";
 
 type ConvertOptions = Pick<LogStoreOptions, "log" | "onNotice">;
 
-/** @throws store_owned, store_unusable, store_version_unknown, store errors */
-export async function convertToLog(directory: string, options: ConvertOptions): Promise<void> {
+/**
+ * `check` may refuse the store before anything is changed.
+ * @throws store_owned, store_unusable, store_version_unknown, store errors
+ */
+export async function convertToLog(
+  directory: string,
+  options: ConvertOptions,
+  check: (rows: SqliteRows) => Promise<void>,
+): Promise<void> {
   await withOwnership(directory, async (rows) => {
+    await check(rows);
     const name = randomUUID();
     // From here on an earlier converter cannot retire the database, so its copy may go.
     await retryWhileBusy(() => rows.setSuccessor(name));

@@ -162,7 +162,7 @@ describe("a backup of a newer lockd", () => {
   test("another format is refused before the store is touched", async () => {
     const store = new ScriptedStore();
     const newer = Buffer.from(whole);
-    newer.writeUInt32LE(2, 8);
+    newer.writeUInt32LE(3, 8);
     await expect(restoring(store, newer)).rejects.toMatchObject({ code });
     expect(store.objects.size).toBe(0);
   });
@@ -196,7 +196,11 @@ describe("a restore that was interrupted", () => {
     const { engine } = testEngine();
     await engine.acquire({ key: "other", owner });
     await restoring(store, await backupOf(engine));
-    expect([...store.objects.keys()]).toEqual([".lockd/restored", "k/default/other"]);
+    expect([...store.objects.keys()]).toEqual([
+      ".lockd/restored",
+      ".lockd/needs-0.4",
+      "k/default/other",
+    ]);
     expect(store.streams.size).toBe(0);
   });
 

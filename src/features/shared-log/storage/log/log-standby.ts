@@ -16,14 +16,21 @@ const pollAttemptsMax = 2;
 export class LogStandby {
   readonly #node: LogNode;
   readonly #beforeCreate: OpenHandleOptions["beforeCreate"];
+  readonly #afterPoll: (handle: LogHandle) => void;
   readonly #closing = new AbortController();
   #handle: LogHandle | undefined;
   #isOwning = false;
   #hasPolled = false;
 
-  constructor(node: LogNode, beforeCreate: OpenHandleOptions["beforeCreate"]) {
+  /** `afterPoll` runs between each poll of `take` and its claim, and may refuse the log. */
+  constructor(
+    node: LogNode,
+    beforeCreate: OpenHandleOptions["beforeCreate"],
+    afterPoll: (handle: LogHandle) => void = () => {},
+  ) {
     this.#node = node;
     this.#beforeCreate = beforeCreate;
+    this.#afterPoll = afterPoll;
   }
 
   /** Undefined until the log has been opened. */
@@ -64,6 +71,7 @@ export class LogStandby {
   async #take(claim: LogClaim, onClosed: () => Promise<void>) {
     for (;;) {
       const handle = await this.follow();
+      this.#afterPoll(handle);
       const owned = handle.liveOwner();
       if (owned !== undefined && !this.#mayReplace(owned, claim)) {
         this.#hasPolled = true;

@@ -1,5 +1,6 @@
 /** The `Standby` through which a server opens a shared log. */
 
+import { checkStoredMark, markName } from "../../../../ports/needed-version.ts";
 import type { PersistentStore } from "../../../../ports/persistent-store.ts";
 import type { LogClaim } from "../../../../ports/shared-log.ts";
 import { LogOwned, type Store } from "../../../../ports/store.ts";
@@ -28,7 +29,7 @@ export async function openLogStandby(
 ): Promise<Omit<Standby, "place">> {
   const { initialMetadata } = encryption;
   const node = await openNode(url, { ...options, accessMode: "exclusive", initialMetadata });
-  const standby = new LogStandby(node, node.beforeCreate);
+  const standby = new LogStandby(node, node.beforeCreate, checkMark);
   const failed = (error: unknown) => Promise.reject(openError(error));
   const interrupted = new AbortController();
   let unlockedMetadata: string | undefined;
@@ -43,6 +44,12 @@ export async function openLogStandby(
     const { label, position } = await standby.follow();
     cipher = await encryption.cipherFor(label, position.keyNote);
     unlockedMetadata = position.keyNote;
+    checkMark({ label });
+  }
+
+  /** A server that is too old for the store must not claim it, and so block the newer ones. */
+  function checkMark({ label }: { readonly label: string }): void {
+    checkStoredMark(label, node.replica.get(markName)?.bytes, cipher);
   }
 
   async function take(claim: LogClaim) {
