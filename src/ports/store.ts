@@ -157,8 +157,8 @@ export interface ChangePage {
 export const changesPrefix = "k/";
 
 /**
- * Release 0.1.0 reads no object that could keep it away from a store. So a disk store that gets an
- * object of this name changes its format, and no release up to 0.3.0 opens it any more.
+ * Written with the store's mark. A disk store that gets an object of this name changes its format,
+ * which also stops a lockd that does not read the mark.
  */
 export const lockOutName = ".lockd/needs-0.4";
 

@@ -4,7 +4,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { readText } from "../../platform/bytes/text-encoding.ts";
 import { cut } from "../output/cells.ts";
 
-/** At most `width` cells; `?` if the payload is lost, or an old server has not sent it. */
+/** At most `width` cells; `?` if the payload is lost. */
 export function payloadStartText(
   {
     payloadStartBase64 = "",

@@ -28,8 +28,8 @@ const jumpsMax = 40;
 const example = '"0 3 * * *" is every day at 03:00';
 
 /**
- * Spells a step from a number as a range, `5/15` as `5-59/15`, which is the only form that 0.3.0
- * can read from the store. Not for the day of the week: programs with such steps count it from 1.
+ * Spells a step from a number as a range, `5/15` as `5-59/15`, which is the only form that croner
+ * accepts. Not for the day of the week: programs with such steps count it from 1.
  */
 export function withStepRanges(cron: string): string {
   const words = cron.split(" ");

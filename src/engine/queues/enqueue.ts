@@ -167,7 +167,7 @@ export function messageOf(
     attempts: 0,
     failureAttempts: 0,
     fencingToken: 0,
-    // Servers before 0.1.0 on the same store ignore `staged`; this hides the message from them too.
+    // Its delay begins only at the commit.
     notVisibleUntilMs: instantMsMax,
     visibilityMs: 0,
     staged: { txnId: txnId ?? "", delayMs, ttlMs, dedupeWindowMs: dedupe?.windowMs ?? 0 },

@@ -192,10 +192,7 @@ export function isLeased(message: Message, nowMs: number): boolean {
   return message.lease !== undefined && !isLeaseOver(message, nowMs);
 }
 
-/**
- * True for a delivery of a prepared transaction, whose lease has no end. A server before 0.3.0
- * would redeliver it otherwise, because it takes a record that it cannot read for absent.
- */
+/** True for a delivery of a prepared transaction, whose lease has no end. */
 export function isPinned({ lease, notVisibleUntilMs }: Message): boolean {
   return lease !== undefined && notVisibleUntilMs === instantMsMax;
 }

@@ -28,12 +28,11 @@ export interface ScheduleRecord {
   readonly messageId: string;
   /** No occurrence up to this time is sent any more, so that a slower clock repeats none. */
   readonly seenMs: number;
-  /** 0.3.0 drops these two when it writes the record. */
   readonly last?: LastJob | undefined;
   readonly skippedMs?: number | undefined;
 }
 
-/** Format 2 has options that 0.3.0 would ignore, and so makes it refuse the schedule. */
+/** Format 2 is written only for a schedule with an option that format 1 lacks. */
 export const scheduleCodec = jsonCodec<ScheduleRecord>(
   { letter: "J", noun: "schedule", formatMax: 2 },
   ({ definition: { group, attributes, visibilityMs, ttlMs, noOverlap } }) =>

@@ -337,7 +337,7 @@ function checkDefinition(
   }
   return {
     cron,
-    // 0.3.0 could not read GMT from the store.
+    // GMT is stored as UTC, so that both names give the same definition.
     timeZone: present(request.timeZone).replace(/^(gmt)?$/i, "UTC"),
     queue: options.target.queue,
     payload,

@@ -1,6 +1,6 @@
 /**
- * The revoked serials of a store: one record, which only grows. It is under `.lockd/`, where
- * releases that do not know it never look, and a store that has nothing else counts as empty.
+ * The revoked serials of a store: one record, which only grows. It is under `.lockd/`, so a
+ * store that has nothing else counts as empty.
  */
 
 import { digestOf, withRenewals } from "../../api/client-serials.ts";

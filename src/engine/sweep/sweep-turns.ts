@@ -12,7 +12,7 @@ import { callStore, unlessDamaged } from "../store-failure.ts";
 import { type Orphan, Orphans, orphanDayMs } from "./orphans.ts";
 import type { SweepBudget, Sweeper, SweepPosition } from "./sweeper.ts";
 
-/** Under `.lockd/`, so backups leave it out and releases before 0.3.0 never read it. */
+/** Under `.lockd/`, so backups leave it out. */
 export const sweepRecordName = ".lockd/sweep";
 
 const envelope = { letter: "W", noun: "sweep record" };

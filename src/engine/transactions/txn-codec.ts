@@ -7,12 +7,8 @@ import { toSeconds } from "../time/seconds.ts";
 import { type DecisionMarker, isPrepared, type Participant, type TxnRecord } from "./txn-record.ts";
 
 const txnEnvelope = { letter: "T", noun: "transaction" };
-/**
- * Distributed transactions have their own envelope letter, so that 0.1.0, which has no votes,
- * never decides one.
- */
+/** Distributed and prepared transactions have envelope letters of their own. */
 const distributedEnvelope = { letter: "S", noun: "transaction" };
-/** So have prepared ones, which a release before 0.3.0 would roll back at their deadline. */
 const preparedEnvelope = { letter: "P", noun: "transaction" };
 const markerEnvelope = { letter: "D", noun: "transaction" };
 

@@ -67,8 +67,8 @@ async function fill(
 }
 
 /**
- * Releases up to 0.4.0 take the start of such a name for a process id, and remove the file unless
- * they can signal that process. They can always signal 0, in any container.
+ * A process that takes the start of such a name for a process id removes the file unless it can
+ * signal that process. It can always signal 0, in any container.
  */
 export function temporaryName(): string {
   return `0-${randomUUID()}`;

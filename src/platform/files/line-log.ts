@@ -1,6 +1,6 @@
 /**
  * Reads a file of JSON lines that several processes append to, at a cost that does not grow with
- * the file. Nothing rewrites the file, so writers need no lock, and older releases can share it.
+ * the file. Nothing rewrites the file, so writers need no lock.
  */
 import {
   closeSync,

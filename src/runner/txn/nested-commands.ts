@@ -115,7 +115,7 @@ export async function recordKey(
   ttlSeconds: number,
   env: Env,
 ): Promise<void> {
-  // The enclosing command names it as a participant, which servers of 0.3.0 do not fold.
+  // The enclosing command names it as a participant, so it is recorded as the store spells it.
   const key = lease.folded === true ? foldKey(lease.key) : lease.key;
   await append(lease.txnId, keyLine({ ...lease, key, ttlSeconds }), env);
 }

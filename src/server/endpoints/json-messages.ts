@@ -37,9 +37,7 @@ const payloadFields = {
   payloadBase64: { ...is.optionalText, ownLimit: true },
 } as const;
 
-/**
- * Unlike in the `meta` part, unknown fields are refused: no Go or pre-0.3.0 client sends this form.
- */
+/** Unlike in the `meta` part, unknown fields are refused: the Go client never sends this form. */
 const readEnqueue = bodyReader<
   EnqueueRequest & { payload: unknown; payloadBase64: string | undefined }
 >({
@@ -78,8 +76,7 @@ function invalid(detail: string): Error {
 
 /**
  * Reads a request that may choose the format of its response. `Accept` cannot do that: HTTP
- * libraries send `application/json` by default, also for programs that expect multipart. A Go or
- * pre-0.3.0 server refuses the field, before it has leased a message.
+ * libraries send `application/json` by default, also for programs that expect multipart.
  * @throws invalid_body
  */
 export function formatReader<Request>(

@@ -2,8 +2,8 @@
  * `Store.writtenSince` for a disk store in multi-process mode. SQLite cannot tell which rows
  * another process has changed or deleted, so once a reader has asked for it, commits note that in
  * rows of `meta`. A row's key has the sequence before its writes, and its value is a JSON array:
- * the sequence after them, and their names. Servers and releases up to 0.3.0 note nothing, which
- * shows as a gap in the sequences.
+ * the sequence after them, and their names. Servers note nothing, which shows as a
+ * gap in the sequences.
  *
  * The keys sort just before `seq`, which every commit writes, so most notes change no further page.
  */

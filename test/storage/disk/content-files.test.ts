@@ -205,7 +205,7 @@ describe("a deleted body", () => {
     expect(readdirSync(kept)).toEqual([]);
   });
 
-  test("is retained for a day for the snapshot of an older release", async () => {
+  test("is retained for a day for a snapshot without a lock", async () => {
     const { content, kept } = await withBody();
     const snapshot = path.join(kept, "99999999-old");
     mkdirSync(snapshot, { recursive: true });

@@ -45,12 +45,8 @@ export function deletePlaintext(directory: string): void {
   deleteNamed(directory, /^[0-9]+\.db(-|$)/);
 }
 
-/**
- * Deletes the files of format 1, but only before the first file of this format exists. Any that
- * appear later belong to a process of 0.1.0 that still uses the store.
- */
-export function deleteFormerFormat(directory: string, kind: FileKind = "db"): void {
-  if (indexNumbers(directory, kind).length > 0) return;
+/** Deletes the files of format 1. */
+export function deleteFormerFormat(directory: string): void {
   deleteNamed(directory, /^[0-9]+\.(db(-wal|-shm|-journal)?|sealed)$/);
 }
 

@@ -133,7 +133,7 @@ export class IndexSnapshots {
     const temporaries = this.#temporaries;
     onFile(temporaries, () => makeStorePart(temporaries));
     await this.tidy();
-    deleteFormerFormat(directory, "sealed");
+    deleteFormerFormat(directory);
     const needed = index.bytes + Math.min(index.bytes, sparedBytesMax);
     if ((await fileSystemOf(directory)).freeBytes < needed) {
       throw new StoreFailure("full", `${this.file(number)} needs ${needed} free bytes`);

@@ -1,8 +1,7 @@
 /**
  * A store directory that holds a shared log. The log is in `shared-log`, and the name `lockd.db`
  * stays occupied: by a directory, or by the retired database of a converted store. Only one process
- * can create that name, so it decides the race between creating a log and creating a database. It
- * also stops versions of lockd that know no logs.
+ * can create that name, so it decides the race between creating a log and creating a database.
  */
 
 import path from "node:path";
@@ -17,7 +16,7 @@ import { FileBlobs } from "./blobs/file-blobs.ts";
 
 const notice =
   "This store is a shared log, kept in ../shared-log.\n" +
-  "This directory keeps lockd 0.1.0 from starting an empty store beside it. Leave it here.\n";
+  "This directory keeps lockd from creating an empty database beside it. Leave it here.\n";
 
 export function directoryBlobs(directory: string): FileBlobs {
   return new FileBlobs({

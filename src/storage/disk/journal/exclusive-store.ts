@@ -66,7 +66,7 @@ class ExclusiveStore extends DiskStore {
       this.#writer.apply(batch, { resolve, reject });
     });
     if (!batch.some(({ name }) => name === lockOutName)) return applying;
-    // If 0.3.0 recovered the journal, it would not change the database's format.
+    // The database's format changes only when the batch has reached it.
     return applying.then((result) => this.#writer.drain().then(() => result));
   }
 

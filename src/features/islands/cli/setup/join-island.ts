@@ -77,7 +77,7 @@ export async function joinIsland(input: ConnectInput, request: JoinRequest): Pro
   if (enrolment.formerIsland && expectedName === undefined) {
     note(`warning: ${reusedAddressText(self, enrolment.formerIsland)}`);
   }
-  // Servers of 0.2.0 do not read islands.json, so the config file has the list too.
+  // With this list, the server knows whom to ask even without islands.json.
   const list = [self, inviter].join();
   await saveSettings(setup, { "island-name": name, "tc-join": list, "tc-only-join": "true" });
   if (witness !== undefined) {

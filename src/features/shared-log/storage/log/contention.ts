@@ -139,8 +139,8 @@ export class Contention {
 }
 
 /**
- * A distant writer needs longer for its turn. The gap is for writers that take no turns, as those
- * of 0.4.0: it lasts for their longest backoff and one more attempt.
+ * A distant writer needs longer for its turn. The gap is for writers that take no turns: it
+ * lasts for their longest backoff and one more attempt.
  */
 function turnTimes(roundTripMs: number): TurnTimes {
   const tripMs = Number.isFinite(roundTripMs) ? roundTripMs : 100;

@@ -108,7 +108,7 @@ export class LogRequests {
   missingError(name: string): StoreFailure {
     const store = this.ports.blobs.label;
     const deleter = store.startsWith("postgres:")
-      ? "has deleted rows, or lockd 0.3.0 wrote on after a failover"
+      ? "has deleted rows"
       : "deletes objects here, perhaps a lifecycle rule";
     const why = `this is an incomplete copy of a store, or something other than lockd ${deleter}`;
     const hint = store.startsWith("disk:") ? "; NFS needs lookupcache=positive" : "";

@@ -1,6 +1,6 @@
 /**
  * The checkpointer's worker thread, with the jobs of a cache. The build ships only this one, for
- * the journal too: a server that outlives an upgrade from 0.3.0 starts one file for both.
+ * the journal too.
  */
 import { parentPort, workerData } from "node:worker_threads";
 import { serveCheckpoints } from "../../../../../storage/disk/journal/checkpointer.ts";
