@@ -2,17 +2,16 @@
  * Planned restarts of a server on a disk, with and without a drain: alone, with mutual TLS, and in
  * a failover pair. Before each, every kind of holder stages half of a transfer, and it does the
  * rest at one of three moments of the restart. No sum may change, no job may fail, and no work may
- * be lost. That holds for the libraries of this checkout and of 0.7.0.
+ * be lost. That holds for the libraries of this checkout and of the last release.
  *
- * The library of 0.6.0 does not wait for a server, so it may lose work that ends before the server
- * is back. So may a program whose call without a lease fails in the outage. Neither may change a
- * sum, lose a job or make a dead letter.
+ * Only a program whose call without a lease fails in the outage may lose its work. Even that may
+ * not change a sum, lose a job or make a dead letter.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { Client } from "@modelcontextprotocol/client";
 import { StdioServerTransport } from "@modelcontextprotocol/server/stdio";
-import { checkoutOf, type Release } from "../support/releases.ts";
+import { checkoutOf, lastRelease, type Release } from "../support/releases.ts";
 import { Machine, type SetUp } from "./restart-machine.ts";
 import { type Library, shellTransfer } from "./restart-programs.ts";
 import { endsWithDrain, type Libraries, Round } from "./restart-round.ts";
@@ -65,8 +64,7 @@ async function libraryOf(release: Release | "this checkout"): Promise<Library> {
 export async function runRestartChaos(restartsWanted: number): Promise<string> {
   const libraries: Libraries = {
     current: await libraryOf("this checkout"),
-    "0.7.0": await libraryOf("0.7.0"),
-    "0.6.0": await libraryOf("0.6.0"),
+    released: await libraryOf(lastRelease),
   };
   const restartsEach = Math.min(restartsEachMax, restartsWanted);
   let transfers = 0;

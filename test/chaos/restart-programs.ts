@@ -97,7 +97,7 @@ export const programs: Record<string, (context: ProgramContext) => Promise<unkno
 
 /**
  * Programs whose clean-up follows a failed call: `loadOr` has no lease, so it fails at once in an
- * outage. In 0.7.0 that clean-up waits for the server, and commits half or counts a failure.
+ * outage. A clean-up that waited for the server would commit half or count a failure.
  */
 export const cleanUpPrograms: Record<string, (context: CleanUpContext) => Promise<unknown>> = {
   /** A disposal commits however its block ends, so this block ignores its signal. */

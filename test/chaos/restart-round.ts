@@ -23,7 +23,7 @@ const reactions = ["stops", "throws", "ignores"] as const;
 /** Holders wait 5 s. One that a busy machine has kept waiting nearly as long may lose its work. */
 const waitMsMax = 4_000;
 
-export type Libraries = Readonly<Record<"current" | "0.7.0" | "0.6.0", Library>>;
+export type Libraries = Readonly<Record<"current" | "released", Library>>;
 
 interface Holder {
   readonly name: string;
@@ -167,7 +167,6 @@ export class Round {
 
   async #holdInPrograms(library: Library, version: string, moment: Moment): Promise<void> {
     const reaction = inTurn(reactions, this.#number);
-    const waits = version !== "0.6.0";
     for (const [kind, run] of Object.entries(programs)) {
       const lockd = this.#newClient(library);
       const name = await this.#newName([version, kind, reaction, moment]);
@@ -182,7 +181,7 @@ export class Round {
         return reaction === "ignores" || !signal.aborted;
       };
       const ended = errorOf(run({ library, lockd, name, pause }));
-      await this.#add({ name, waits, moment, ended }, holding.promise);
+      await this.#add({ name, waits: true, moment, ended }, holding.promise);
     }
   }
 

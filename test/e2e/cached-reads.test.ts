@@ -5,9 +5,9 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { openLockd } from "../../src/index.ts";
-import { checkoutOf, currentAndReleases } from "../support/releases.ts";
+import { checkoutOf, currentAndLast } from "../support/releases.ts";
 
-test.each(currentAndReleases)("commands of %s write between two reads", async (release) => {
+test.each(currentAndLast)("commands of %s write between two reads", async (release) => {
   const checkout = await checkoutOf(release);
   const top = mkdtempSync(path.join(tmpdir(), "lockd-cached-"));
   const store = `disk://${top}/store`;

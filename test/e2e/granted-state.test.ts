@@ -3,7 +3,6 @@ import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd, openLockd } from "../../src/index.ts";
 import { systemRandom } from "../../src/platform/random.ts";
-import { checkoutOf, currentAndReleases } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
 
 const random = systemRandom();
@@ -41,36 +40,33 @@ async function takeTurns(one: Lockd, other: Lockd, key: string): Promise<void> {
   expect(await countUp(other, 1)).toBe(103);
 }
 
-test.each(currentAndReleases)(
-  "on an encrypted store, without and with a server of %s",
-  async (release) => {
-    const checkout = await checkoutOf(release);
-    const sandbox = new Sandbox();
-    onTestFinished(() => sandbox.remove());
-    const program = [process.execPath, path.join(checkout, "bin/lockd.js")];
-    for (const kind of ["ca", "server"])
-      await sandbox.runProgram([...program, "auth", "new", kind]);
-    const bundlePath = path.join(sandbox.directory, "config/server.pem");
-    const store = sandbox.storeUrl;
-    {
-      await using one = await openLockd({ store, bundlePath });
-      await using other = await openLockd({ store, bundlePath });
-      await takeTurns(one, other, "embedded");
-    }
-    await expect(openLockd({ store })).rejects.toMatchObject({ code: "store_encrypted" });
+test("on an encrypted store, without and with a server", async () => {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.remove());
+  for (const kind of ["ca", "server"]) await sandbox.run(["auth", "new", kind]);
+  const bundlePath = path.join(sandbox.directory, "config/server.pem");
+  const store = sandbox.storeUrl;
+  {
+    await using one = await openLockd({ store, bundlePath });
+    await using other = await openLockd({ store, bundlePath });
+    await takeTurns(one, other, "embedded");
+  }
+  await expect(openLockd({ store })).rejects.toMatchObject({ code: "store_encrypted" });
 
-    const flags = ["--store", store, "--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];
-    const server = sandbox.startProgram([...program, "serve", "--bundle", bundlePath, ...flags]);
-    onTestFinished(async () => {
-      server.child.kill();
-      await server.ended;
-    });
-    await server.waitForStderr('"network":"unix"');
-    const endpoints = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
-    await using client = createClient({ endpoints });
-    await using overHttp = createClient({ endpoints, wire: "never" });
-    await takeTurns(client, overHttp, "served");
-    await using bySocket = await openLockd({ store, bundlePath });
-    await takeTurns(bySocket, client, "socket");
-  },
-);
+  const server = await sandbox.serve([
+    "--bundle",
+    bundlePath,
+    "--disable-mtls",
+    "--drain-grace=0s",
+  ]);
+  onTestFinished(async () => {
+    server.child.kill();
+    await server.ended;
+  });
+  const endpoints = server.url;
+  await using client = createClient({ endpoints });
+  await using overHttp = createClient({ endpoints, wire: "never" });
+  await takeTurns(client, overHttp, "served");
+  await using bySocket = await openLockd({ store, bundlePath });
+  await takeTurns(bySocket, client, "socket");
+});

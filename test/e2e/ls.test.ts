@@ -1,11 +1,9 @@
-import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, openLockd } from "../../src/index.ts";
-import { checkoutOf, releases } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
 
-function newSandbox(program?: string): Sandbox {
-  const sandbox = new Sandbox(program);
+function newSandbox(): Sandbox {
+  const sandbox = new Sandbox();
   onTestFinished(() => sandbox.remove());
   return sandbox;
 }
@@ -45,9 +43,8 @@ test("ls ends quietly when its reader has had enough", async () => {
   expect(result).toEqual({ code: 0, stdout: lines(keys.slice(0, 1)), stderr: "exit 0\n" });
 });
 
-test.each(releases)("ls lists all keys of a server of %s", async (release) => {
-  const old = newSandbox(path.join(await checkoutOf(release), "bin/lockd.js"));
-  const server = await old.serve(["--disable-mtls", "--drain-grace=0s"]);
+test("ls lists all keys of a server, over several pages", async () => {
+  const server = await newSandbox().serve(["--disable-mtls", "--drain-grace=0s"]);
   onTestFinished(async () => {
     server.child.kill();
     await server.ended;

@@ -1,11 +1,11 @@
-/** The outbox with real commands, a real dump, and the servers of past releases. */
+/** The outbox with real commands, a real dump, and programs of the last release. */
 import { execFileSync, spawn } from "node:child_process";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { freePort } from "../../examples/support/free-port.ts";
 import { createClient, openLockd } from "../../src/index.ts";
 import { awkwardText, drain, program, rowCount } from "../features/sql/client/outbox-set-up.ts";
-import { checkoutOf, releases } from "../support/releases.ts";
+import { checkoutOf, lastRelease } from "../support/releases.ts";
 import { until } from "../support/until.ts";
 import { Shop } from "./shop.ts";
 
@@ -76,28 +76,31 @@ test("a row that a dump has restored is forwarded only after --take-over", async
   expect(await drain(copy.lockd, "mails")).toEqual(["left"]);
 });
 
-test.for(["writes", "forwards"])("a row stays the same if 0.4.0 %s it", async (role, context) => {
-  const shop = await Shop.open(context);
-  const released = await import(path.join(await checkoutOf("0.4.0"), "dist/index.js"));
-  const start = (isReleased: boolean) => {
-    const open: typeof openLockd = isReleased ? released.openLockd : openLockd;
-    return program(context, shop.db, () => open({ store: shop.storeUrl }));
-  };
-  const attributes = { text: awkwardText };
-  const dead = await start(role === "writes");
-  await dead.commitAndDie((t) => dead.shop.enqueue(t, "mails", awkwardText, { attributes }));
-  await dead.lockd.close();
-  const { lockd } = await start(role === "forwards");
-  await until(async () => (await rowCount(shop.db)) === 0);
-  const message = await lockd.dequeue("mails", { owner: "test", waitMs: 0 });
-  expect([await message?.payload.text(), message?.attributes]).toEqual([awkwardText, attributes]);
-});
+test.for(["writes", "forwards"])(
+  "a row stays the same if the last release %s it",
+  async (role, context) => {
+    const shop = await Shop.open(context);
+    const released = await import(path.join(await checkoutOf(lastRelease), "dist/index.js"));
+    const start = (isReleased: boolean) => {
+      const open: typeof openLockd = isReleased ? released.openLockd : openLockd;
+      return program(context, shop.db, () => open({ store: shop.storeUrl }));
+    };
+    const attributes = { text: awkwardText };
+    const dead = await start(role === "writes");
+    await dead.commitAndDie((t) => dead.shop.enqueue(t, "mails", awkwardText, { attributes }));
+    await dead.lockd.close();
+    const { lockd } = await start(role === "forwards");
+    await until(async () => (await rowCount(shop.db)) === 0);
+    const message = await lockd.dequeue("mails", { owner: "test", waitMs: 0 });
+    expect([await message?.payload.text(), message?.attributes]).toEqual([awkwardText, attributes]);
+  },
+);
 
-test.for(releases)("rows reach a server of %s once", async (release, context) => {
+test("rows reach a server once", async (context) => {
   const shop = await Shop.open(context);
   const address = `127.0.0.1:${await freePort()}`;
   const words = ["serve", "--store", shop.storeUrl, "--listen", address, "--disable-mtls"];
-  const command = path.join(await checkoutOf(release), "bin/lockd.js");
+  const command = path.join(await checkoutOf("this checkout"), "bin/lockd.js");
   const server = spawn(process.execPath, [command, ...words], { env: shop.env, stdio: "ignore" });
   context.onTestFinished(() => void server.kill("SIGKILL"));
   await until(() => fetch(`http://${address}/readyz`).then(({ ok }) => ok));
@@ -115,8 +118,7 @@ test.for(releases)("rows reach a server of %s once", async (release, context) =>
   const settled = await shop.run(["txn", "settle", "--postgres", shop.db.bareUrl], {
     env: { LOCKD_CLIENT_SERVER: `http://${address}` },
   });
-  // 0.2.0 cannot list prepared transactions, so there the program's own search forwards.
-  if (release !== "0.2.0") expect(settled.code, settled.stderr).toBe(0);
+  expect(settled.code, settled.stderr).toBe(0);
   await until(async () => (await rowCount(shop.db)) === 0);
   expect(await drain(lockd, "mails")).toEqual(["plain", "keyed"]);
 });

@@ -1,10 +1,10 @@
-/** Several programs write to one store in PostgreSQL at once, and one of them is of 0.4.0. */
+/** Several programs write to one store in PostgreSQL at once, one with the last release. */
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, type TestContext, test, vi } from "vitest";
 import * as current from "../../src/index.ts";
 import { freshDatabase, sharedPostgres } from "../support/postgres.ts";
-import { checkoutOf } from "../support/releases.ts";
+import { checkoutOf, lastRelease } from "../support/releases.ts";
 import { temporaryDirectory } from "../support/shared-stores.ts";
 import { until } from "../support/until.ts";
 
@@ -18,7 +18,7 @@ async function programs(context: TestContext, isPooled: boolean) {
   const pooler = isPooled ? await (await sharedPostgres(context)).pooler(context) : undefined;
   onTestFinished(() => pooler?.stop());
   const store = (pooler ? database.at(pooler.port) : database).url;
-  const entry = path.join(await checkoutOf("0.4.0"), "dist/index.js");
+  const entry = path.join(await checkoutOf(lastRelease), "dist/index.js");
   const released: typeof current = await import(pathToFileURL(entry).href);
   const open = async (library: typeof current) => {
     const blobs = { env: { LOCKD_CACHE_DIR: temporaryDirectory() } };
@@ -31,7 +31,7 @@ async function programs(context: TestContext, isPooled: boolean) {
 }
 
 test.for([false, true])(
-  "0.4.0 writes beside busy programs (pooled: %s)",
+  "the last release writes beside busy programs (pooled: %s)",
   async (pooled, context) => {
     const { old, others } = await programs(context, pooled);
     let isDone = false;

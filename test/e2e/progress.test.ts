@@ -1,13 +1,11 @@
-/** Progress from commands, dropped results at the waiter, and both with past releases. */
-import path from "node:path";
+/** Progress from commands and typed jobs, and dropped results at the waiter. */
 import { expect, onTestFinished, test } from "vitest";
 import { createClient, defineQueue } from "../../src/index.ts";
-import { checkoutOf, releases, releasesBefore } from "../support/releases.ts";
 import { until } from "../support/until.ts";
 import { Sandbox } from "./sandbox.ts";
 
-function newSandbox(program?: string): Sandbox {
-  const sandbox = new Sandbox(program);
+function newSandbox(): Sandbox {
+  const sandbox = new Sandbox();
   onTestFinished(() => sandbox.remove());
   return sandbox;
 }
@@ -52,8 +50,8 @@ test.each(["", "--transaction"])(
   },
 );
 
-test.each(releases)("a typed job with progress is done on %s", async (release) => {
-  const sandbox = newSandbox(path.join(await checkoutOf(release), "bin/lockd.js"));
+test("a typed job with progress is done", async () => {
+  const sandbox = newSandbox();
   const server = await sandbox.serve(["--disable-mtls", "--drain-grace=0s"]);
   onTestFinished(async () => {
     server.child.kill();
@@ -64,8 +62,7 @@ test.each(releases)("a typed job with progress is done on %s", async (release) =
     const warn = (_event: string, fields?: object) => warnings.push(Object(fields).message);
     const logger = { debug() {}, warn };
     await using lockd = createClient({ endpoints: server.url, wire, namespace: wire, logger });
-    const keepsOutcomes = !releasesBefore("0.4.0").includes(release);
-    if (keepsOutcomes) await lockd.queues.setKeep("q", 600_000);
+    await lockd.queues.setKeep("q", 600_000);
     const errors: unknown[] = [];
     for (const transaction of [false, true]) {
       const queue = defineQueue<number>(lockd, "q");
@@ -84,7 +81,6 @@ test.each(releases)("a typed job with progress is done on %s", async (release) =
     }
     expect(errors).toEqual(["Error: once", "Error: once"]);
     const ofProgress = warnings.filter((text) => String(text).startsWith("the progress"));
-    const isTooOld = releasesBefore("0.5.0").includes(release);
-    expect(ofProgress).toEqual(isTooOld ? [expect.stringContaining("the server is too old")] : []);
+    expect(ofProgress).toEqual([]);
   }
 });

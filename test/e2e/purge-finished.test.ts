@@ -1,8 +1,5 @@
-/** `queue purge --finished` deletes outcomes, and no server takes it for a purge of messages. */
-import path from "node:path";
+/** `queue purge --finished` deletes outcomes, and no messages. */
 import { expect, onTestFinished, test } from "vitest";
-import { createClient } from "../../src/index.ts";
-import { checkoutOf, releasesBefore } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
 
 const purge = ["queue", "purge", "jobs", "--finished"];
@@ -26,26 +23,4 @@ test("the command asks, counts and deletes outcomes, and leaves the messages", a
   expect((await sandbox.run([...purge, "--yes"])).stdout).toBe("purged=1\n");
   expect((await sandbox.run(["queue", "wait", "jobs", done.message_id])).code).toBe(3);
   expect((await sandbox.run(["queue", "show", "jobs", waiting.message_id])).code).toBe(0);
-});
-
-const tooOld = releasesBefore("0.5.0");
-
-test.each(tooOld)("a server of %s refuses it, and keeps its messages", async (release) => {
-  const program = [process.execPath, path.join(await checkoutOf(release), "bin/lockd.js")];
-  const sandbox = sandboxOfTest();
-  const flags = ["--store=mem://", "--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];
-  const server = sandbox.startProgram([...program, "serve", ...flags]);
-  onTestFinished(async () => {
-    server.child.kill();
-    await server.ended;
-  });
-  await server.waitForStderr('"address":"http:');
-  const endpoints = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
-  for (const wire of ["first", "never"] as const) {
-    await using lockd = createClient({ endpoints, wire });
-    const { messageId } = await lockd.enqueue(wire, "x");
-    const purging = lockd.queues.purgeMessages(wire, { finished: true });
-    await expect(purging).rejects.toMatchObject({ code: "server_too_old" });
-    expect(await lockd.dequeue(wire, { owner: "w" })).toMatchObject({ messageId });
-  }
 });

@@ -1,17 +1,7 @@
-/** Jobs that wait for a retry, with real processes: of this checkout and of past releases. */
-import path from "node:path";
+/** Jobs that wait for a retry, with real processes. */
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { createClient, type Lockd } from "../../src/index.ts";
-import {
-  checkoutOf,
-  currentAndReleases,
-  type Release,
-  releasesBefore,
-} from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
-
-const lacking = releasesBefore("0.5.0");
-const having = currentAndReleases.filter((release) => !lacking.some((old) => old === release));
 
 let sandbox: Sandbox;
 beforeEach(() => {
@@ -22,18 +12,14 @@ afterEach(() => sandbox.remove());
 const run = (line: string) => sandbox.run(line.split(" "));
 const json = async (line: string) => JSON.parse((await run(`${line} --json`)).stdout);
 
-/** A server of the release on the sandbox's store. */
-async function serve(release: Release | "this checkout") {
-  const program = [process.execPath, path.join(await checkoutOf(release), "bin/lockd.js")];
-  const flags = ["--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];
-  const server = sandbox.startProgram([...program, "serve", "--store", sandbox.storeUrl, ...flags]);
-  const stop = async (): Promise<void> => {
+/** Starts a server on the sandbox's store, and returns its address. */
+async function serve(): Promise<string> {
+  const server = await sandbox.serve(["--disable-mtls", "--drain-grace=0s"]);
+  onTestFinished(async () => {
     server.child.kill();
     await server.ended;
-  };
-  onTestFinished(stop);
-  await server.waitForStderr('"address":"http:');
-  return { endpoints: /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "", stop };
+  });
+  return server.url;
 }
 
 /** Leaves four delayed messages, of which the first two wait for a retry. */
@@ -49,7 +35,7 @@ async function failJobs(lockd: Lockd): Promise<void> {
 }
 
 test("the commands show retries, end their pauses, and cancel by key", async () => {
-  await using lockd = createClient({ endpoints: (await serve("this checkout")).endpoints });
+  await using lockd = createClient({ endpoints: await serve() });
   await failJobs(lockd);
   const { messageId } = await lockd.enqueue("other", "x", { unique: "k" });
   const listed = await run("queue ls jobs");
@@ -80,8 +66,8 @@ test("the commands show retries, end their pauses, and cancel by key", async () 
   expect((await run(cancel)).code).toBe(3);
 });
 
-test.each(having)("the library counts, retries and cancels by key on %s", async (release) => {
-  await using lockd = createClient({ endpoints: (await serve(release)).endpoints });
+test("the library counts, retries and cancels by key", async () => {
+  await using lockd = createClient({ endpoints: await serve() });
   await failJobs(lockd);
   expect(await Array.fromAsync(lockd.queues.list())).toMatchObject([{ delayed: 4, retrying: 2 }]);
   const messages = await Array.fromAsync(lockd.queues.peek("jobs"));
@@ -93,27 +79,4 @@ test.each(having)("the library counts, retries and cancels by key on %s", async 
   expect(cancelled).toStrictEqual({ state: "ready", messageId });
   const wrong = lockd.queues.cancelUnique("jobs", { key: "k" } as never);
   await expect(wrong).rejects.toMatchObject({ code: "invalid_option" });
-});
-
-test.each(lacking)("a server of %s knows no retries, but its records show them", async (old) => {
-  const { endpoints, stop } = await serve(old);
-  const tooOld = { code: "server_too_old" };
-  for (const wire of ["first", "never"] as const) {
-    await using lockd = createClient({ endpoints, wire });
-    if (wire === "first") await failJobs(lockd);
-    await expect(lockd.queues.retry("jobs", { all: true })).rejects.toMatchObject(tooOld);
-    await expect(lockd.queues.cancelUnique("jobs", "k")).rejects.toMatchObject(tooOld);
-    const [summary] = await Array.fromAsync(lockd.queues.list());
-    expect([summary?.delayed, summary?.retrying]).toEqual([4, undefined]);
-  }
-  expect((await run("queue ls jobs")).stdout).toMatch(/ \?\n$/);
-  expect((await run("check queue jobs")).code).toBe(0);
-  expect((await run("check queue jobs --warning retrying=0")).code).toBe(3);
-  await stop();
-  expect(await json("queue ls jobs")).toMatchObject([{ delayed: 4, retrying: 2 }]);
-  expect(await json("queue retry jobs --all")).toEqual({ retried: 2 });
-
-  // The release also delivers what this checkout has marked as failed.
-  await using lockd = createClient({ endpoints: (await serve(old)).endpoints });
-  expect(await lockd.dequeue("jobs", { owner: "w" })).toMatchObject({ attempts: 2 });
 });

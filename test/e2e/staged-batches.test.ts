@@ -1,9 +1,7 @@
-/** Batches in transactions, and source ids, with the servers of each release. */
-import path from "node:path";
+/** Batches in transactions, and source ids, on a real server. */
 import { expect, onTestFinished, test } from "vitest";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { createClient, type Lockd, openLockd } from "../../src/index.ts";
-import { checkoutOf, currentAndReleases } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
 
 async function drain(lockd: Lockd): Promise<string[]> {
@@ -40,48 +38,28 @@ async function sentTwice(endpoints: string, wire: "first" | "never"): Promise<un
     await send();
     return (await send())?.duplicate ? "once" : "twice";
   };
-  const refusal = ({ status, detail }: { status: number; detail: string }) => `${status} ${detail}`;
-  return [await twice(single).catch(refusal), await twice(batch).catch(refusal)];
+  return [await twice(single), await twice(batch)];
 }
 
-const unknown = expect.stringMatching(/^400 .*unknown field "source_id"/);
-const noRoute = expect.stringMatching(/^404 /);
-const sourceIds = {
-  "this checkout": { http: ["once", "once"], webSocket: ["once", "once"] },
-  "0.7.0": { http: ["once", "once"], webSocket: ["once", "once"] },
-  "0.8.0": { http: ["once", "once"], webSocket: ["once", "once"] },
-  "0.6.0": { http: ["once", "once"], webSocket: ["once", "once"] },
-  "0.5.0": { http: ["once", "once"], webSocket: ["once", "once"] },
-  "0.4.0": { http: ["once", "once"], webSocket: ["once", "once"] },
-  "0.3.0": { http: ["twice", unknown], webSocket: [unknown, unknown] },
-  "0.2.0": { http: ["twice", noRoute], webSocket: [unknown, noRoute] },
-};
-
-test.each(currentAndReleases)("with a server of %s", async (release) => {
-  const program = [process.execPath, path.join(await checkoutOf(release), "bin/lockd.js")];
+test("a batch stays staged until its commit, and a source id is stored once", async () => {
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.remove());
   const store = sandbox.storeUrl;
-  const flags = ["--store", store, "--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];
-  const server = sandbox.startProgram([
-    ...program,
-    "serve",
+  const server = await sandbox.serve([
+    "--disable-mtls",
     "--disable-storage-encryption",
-    ...flags,
+    "--drain-grace=0s",
   ]);
   onTestFinished(async () => {
     server.child.kill();
     await server.ended;
   });
-  await server.waitForStderr('"network":"unix"');
-  const endpoints = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
+  const endpoints = server.url;
   for (const wire of ["first", "never"] as const) {
     await using client = createClient({ endpoints, wire });
     await stagesOnly(client);
+    expect(await sentTwice(endpoints, wire)).toEqual(["once", "once"]);
   }
   await using bySocket = await openLockd({ store });
   await stagesOnly(bySocket);
-  const http = await sentTwice(endpoints, "never");
-  const webSocket = await sentTwice(endpoints, "first");
-  expect({ http, webSocket }).toEqual(sourceIds[release]);
 });

@@ -1,4 +1,4 @@
-/** Programs on a store of 3,000 keys: the bytes that they write and keep, and other releases. */
+/** Programs on a store of 3,000 keys: the bytes that they write and keep, and the last release. */
 import { randomUUID } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import path from "node:path";
@@ -7,7 +7,7 @@ import { expect, onTestFinished, type TestContext, test, vi } from "vitest";
 import { startStoreProgram } from "../../bench/support/store-program.ts";
 import type * as Library from "../../src/index.ts";
 import { serverBundle } from "../features/query/storage/indexed-store.ts";
-import { checkoutOf } from "../support/releases.ts";
+import { checkoutOf, lastRelease } from "../support/releases.ts";
 import { type SharedStore, sharedStores, temporaryDirectory } from "../support/shared-stores.ts";
 
 vi.setConfig({ testTimeout: 600_000 });
@@ -69,7 +69,7 @@ test.for<[keyof typeof stores, Record<"lock" | "job" | "heap" | "buffers", numbe
 });
 
 test.for(["PostgreSQL", "a shared directory"] as const)(
-  "0.4.0 and 0.5.0 open a used store on %s, and count beside this checkout",
+  "the last release opens a used store on %s, and counts beside this checkout",
   async (name, context) => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     onTestFinished(() => warn.mockRestore());
@@ -91,8 +91,8 @@ test.for(["PostgreSQL", "a shared directory"] as const)(
     };
     await Promise.all(range(keys).map((at) => current.modify(`orders/${at}`, () => randomUUID())));
     await countUp(current, 100);
-    const all = [current, await open("0.4.0"), await open("0.5.0")];
+    const all = [current, await open(lastRelease)];
     await Promise.all(all.map((lockd) => countUp(lockd, 20)));
-    expect(await Promise.all(all.map((lockd) => lockd.load("n")))).toEqual([160, 160, 160]);
+    expect(await Promise.all(all.map((lockd) => lockd.load("n")))).toEqual([140, 140]);
   },
 );

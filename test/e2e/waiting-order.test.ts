@@ -3,8 +3,7 @@ import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { LocalLockd } from "../../src/embedded/local-lockd.ts";
-import { createClient, openLockd } from "../../src/index.ts";
-import { checkoutOf, releases } from "../support/releases.ts";
+import { openLockd } from "../../src/index.ts";
 import { until } from "../support/until.ts";
 import { type RunningProcess, Sandbox } from "./sandbox.ts";
 
@@ -131,23 +130,4 @@ test.each([undefined, 2])("a program in a loop lets a waiter in (slots: %s)", as
   await again.release();
   await command.ended;
   expectTurns(["command", "loop"]);
-});
-
-test.each(releases)("a caller waits for a slot at a server of %s", async (release) => {
-  const program = [process.execPath, path.join(await checkoutOf(release), "bin/lockd.js")];
-  const sandbox = new Sandbox();
-  onTestFinished(() => sandbox.remove());
-  const flags = ["--store=mem://", "--listen=127.0.0.1:0", "--disable-mtls", "--drain-grace=0s"];
-  const server = sandbox.startProgram([...program, "serve", ...flags]);
-  stopAtEnd(server);
-  await server.waitForStderr('"address":"http:');
-  const endpoints = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
-  for (const wire of ["first", "never"] as const) {
-    await using lockd = createClient({ endpoints, wire });
-    const request = { key: wire, owner: "me", ttlMs: 600_000, slots: 2 };
-    const [, second] = [await lockd.acquire(request), await lockd.acquire(request)];
-    const waiting = lockd.acquire(request);
-    await second.release();
-    expect((await waiting).key).toBe(`${wire}/2`);
-  }
 });

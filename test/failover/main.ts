@@ -12,7 +12,6 @@ function refuse(message: string): never {
 const { values } = parseArgs({
   options: {
     only: { type: "string", multiple: true, default: [""] },
-    except: { type: "string", multiple: true, default: [] },
     topology: { type: "string", multiple: true, default: Object.keys(topologies) },
     jobs: { type: "string", default: "2" },
   },
@@ -24,16 +23,13 @@ const chosen = values.topology
     const topology = known.get(name) ?? refuse(`--topology takes ${[...known.keys()].join(", ")}`);
     return { name, topology, cells: [] as Cell[] };
   });
-for (const part of [...values.only, ...values.except]) {
+for (const part of values.only) {
   if (scenarios.some(({ title }) => title.includes(part))) continue;
   const titles = scenarios.map(({ title }) => title).join("\n");
-  refuse(`--only and --except take a part of a title:\n${titles}`);
+  refuse(`--only takes a part of a title:\n${titles}`);
 }
 if (!/^[1-9]$/.test(values.jobs)) refuse("--jobs takes a number from 1 to 9");
-const rows = scenarios.filter(({ title }) => {
-  const isInTitle = (part: string): boolean => title.includes(part);
-  return values.only.some(isInTitle) && !values.except.some(isInTitle);
-});
+const rows = scenarios.filter(({ title }) => values.only.some((part) => title.includes(part)));
 
 function report(name: string, cell: Cell): void {
   if (cell.kind === "passed") {

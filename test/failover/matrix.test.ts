@@ -1,6 +1,5 @@
 /** The cells of the failover matrix that every run of CI has. The rotation has all. */
 import { afterAll, expect, test } from "vitest";
-import { releases } from "../support/releases.ts";
 import { Column } from "./matrix.ts";
 import { scenarios } from "./scenarios.ts";
 import { topologies } from "./topologies.ts";
@@ -16,7 +15,7 @@ test.for([
   "the owner dies after a queue's decision: stateful, mixed rollback",
   "a message's stale lease after the leader dies: rollback",
   "a message's stale lease after the leader dies: expiry",
-  ...releases.map((release) => `a rolling upgrade from ${release} under load`),
+  "a rolling upgrade from the last release under load",
 ])("on two islands with standbys and a witness, %s", options, async (title) => {
   const scenario = scenarios.find((one) => one.title === title) ?? expect.unreachable(title);
   const cell = await column.run(scenario);

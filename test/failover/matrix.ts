@@ -1,7 +1,5 @@
 /** Runs scenarios on one topology, and formats the table of results. */
-import path from "node:path";
 import { repeatAfterTimeout } from "../support/flaky.ts";
-import { checkoutOf } from "../support/releases.ts";
 import { Cluster } from "./harness/cluster.ts";
 import type { Scenario } from "./scenarios.ts";
 import { Disturbed, hasOwner, Stage } from "./stage.ts";
@@ -62,9 +60,8 @@ export class Column {
   }
 
   async #attempt({ run, startsOn }: Scenario): Promise<void> {
-    const program = startsOn && path.join(await checkoutOf(startsOn), "bin/lockd.js");
     if (startsOn) await this.close();
-    this.#cluster ??= await Cluster.start({ ...this.#topology, flags, program });
+    this.#cluster ??= await Cluster.start({ ...this.#topology, flags, startsOn });
     const cluster = this.#cluster;
     const stage = await Stage.on(cluster, this.#topology);
     await run(stage);

@@ -1,5 +1,5 @@
 /** The rows of the matrix. */
-import { type Release, releases } from "../support/releases.ts";
+import { lastRelease, type Release } from "../support/releases.ts";
 import * as decisions from "./scenarios/decisions.ts";
 import * as leader from "./scenarios/leader.ts";
 import * as members from "./scenarios/members.ts";
@@ -28,12 +28,6 @@ const standby: Need = ({ islands }) =>
   islands.some(({ servers }) => servers === 1) && "each island has only one server";
 const forwardingStandby: Need = ({ islands }) =>
   islands.every(({ store }) => store === "disk") && "a standby on a local disk does not forward";
-const storesOf =
-  (release: Release): Need =>
-  ({ islands }) =>
-    release === "0.2.0" &&
-    islands.some(({ store }) => store === "Azurite" || store === "PostgreSQL") &&
-    "0.2.0 can use neither Azurite nor PostgreSQL as its store";
 
 function row(title: string, run: Scenario["run"], ...needs: Need[]): Scenario {
   return { title, run, needs };
@@ -60,13 +54,6 @@ const queueCase = (title: string, options: Parameters<typeof oneStore.ownerDiesA
     (stage) => oneStore.ownerDiesAfterDecision(stage, options),
     standby,
   );
-
-const upgrade = (from: Release): Scenario => ({
-  title: `a rolling upgrade from ${from} under load`,
-  run: (stage) => rollingUpgrade(stage, from),
-  needs: [restartOfAll, storesOf(from)],
-  startsOn: from,
-});
 
 export const scenarios: readonly Scenario[] = [
   row("a follower forwards a decision", leader.forwarding),
@@ -110,5 +97,10 @@ export const scenarios: readonly Scenario[] = [
   ),
   row("all servers but one die", leader.quorumLost, restart),
   row("all servers restart", leader.fullRestart, restart),
-  ...releases.map(upgrade),
+  {
+    title: "a rolling upgrade from the last release under load",
+    run: rollingUpgrade,
+    needs: [restartOfAll],
+    startsOn: lastRelease,
+  },
 ];

@@ -5,17 +5,14 @@ import { interleave, type Step } from "./rotate.ts";
 
 const topologyMinutes = {
   memory: 3,
-  disk: 6,
-  directory: 7,
-  minio: 8,
-  azurite: 8,
+  disk: 4,
+  directory: 5,
+  minio: 6,
+  azurite: 6,
   mixed: 4,
-  "3x3": 13,
-  "5x2": 8,
+  "3x3": 9,
+  "5x2": 10,
 };
-
-/** With its rolling upgrades, this topology would not fit into the time of one run of CI. */
-const upgradesApart = { topology: "5x2", minutes: 12 };
 
 const chaosMinutes = {
   kill: 2,
@@ -56,20 +53,9 @@ function stepsFor(minutesOf: Record<string, number>, commandOf: (name: string) =
   }));
 }
 
-function failoverSteps(): Step[] {
-  const { topology, minutes } = upgradesApart;
-  const commandOf = (name: string): string => `npm run failover -- --topology ${name}`;
-  return [
-    ...stepsFor(topologyMinutes, (name) =>
-      name === topology ? `${commandOf(name)} --except upgrade` : commandOf(name),
-    ),
-    { command: `${commandOf(topology)} --only upgrade`, minutes },
-  ];
-}
-
 export function stepsOf(seed: number): Step[] {
   return interleave([
-    failoverSteps(),
+    stepsFor(topologyMinutes, (name) => `npm run failover -- --topology ${name}`),
     stepsFor(systemsMinutes, (name) => `npm run test:systems -- ${name}`),
     npmMajors.flatMap((npm) =>
       stepsFor(installationMinutes, (from) => `npm run installations -- ${from} "npm ${npm}"`),
@@ -85,8 +71,6 @@ export function stepsOf(seed: number): Step[] {
       { command: "npm run model", minutes: 7 },
       { command: "npm run sim:scripts:long", minutes: 8 },
       { command: "npm run sim:scripts -- --compare", minutes: 3 },
-      { command: "npm run sim:scripts -- --compare --release 0.5.0 --seeds 1000", minutes: 5 },
-      { command: "npm run sim:scripts -- --compare --release 0.6.0", minutes: 3 },
     ],
     [
       { command: "npm run soak", minutes: 2 },

@@ -1,4 +1,7 @@
-/** The releases whose servers and clients must work beside this checkout's. */
+/**
+ * The past releases. The stored data of each must open, which `test/stored-data` checks with
+ * fixtures. Only the last one must work beside this checkout, so the tests build no other.
+ */
 import path from "node:path";
 import commits from "./releases.json" with { type: "json" };
 import { install, servicesHome } from "./services.ts";
@@ -9,12 +12,7 @@ export const releases = Object.keys(commits) as readonly Release[];
 
 export const lastRelease = releases.at(-1) as Release;
 
-/** The releases that lack what `version` has added. */
-export function releasesBefore(version: Release): readonly Release[] {
-  return releases.slice(0, releases.indexOf(version));
-}
-
-export const currentAndReleases = ["this checkout", ...releases] as const;
+export const currentAndLast = ["this checkout", lastRelease] as const;
 
 /** The folder of a built checkout. A release is built once, from the git history. */
 export async function checkoutOf(release: Release | "this checkout"): Promise<string> {

@@ -13,10 +13,11 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "../../../examples/support/free-port.ts";
-import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
+import type { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { readCredentials } from "../../../src/security/client-credentials.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { waitFailure } from "../../support/flaky.ts";
+import { checkoutOf, type Release } from "../../support/releases.ts";
 import { Network } from "./network.ts";
 import { Server } from "./server.ts";
 import { type StoreKind, storeKinds } from "./stores.ts";
@@ -39,8 +40,11 @@ export interface ClusterOptions {
    * does not drain, and the servers have gates. True leaves all that as users have it.
    */
   readonly hasDefaultTimings?: boolean | undefined;
-  /** The `bin/lockd.js` that all servers run at first; default: this checkout's. */
-  readonly program?: string | undefined;
+  /**
+   * The release that all servers run at first; default: this checkout. The cluster's clients are of
+   * that release too, because a client refuses an older server.
+   */
+  readonly startsOn?: Release | undefined;
   /** Where the stores of the kind "shared directory" go. They are not deleted there. */
   readonly mount?: string | undefined;
   /** A command that executes the server of this name in its own process, such as `nsenter`. */
@@ -80,11 +84,20 @@ export class Cluster {
   readonly islands: Island[] = [];
   readonly network = new Network();
   readonly #clients: HttpLockd[] = [];
+  readonly #program: string;
+  readonly #Client: typeof HttpLockd;
   #isClosed = false;
+
+  private constructor(program: string, Client: typeof HttpLockd) {
+    this.#program = program;
+    this.#Client = Client;
+  }
 
   /** Resolves when all islands have joined, the voters vote, and there is a leader. */
   static async start(options: ClusterOptions): Promise<Cluster> {
-    const cluster = new Cluster();
+    const checkout = await checkoutOf(options.startsOn ?? "this checkout");
+    const client = await import(path.join(checkout, "src/client/transports/http/http-lockd.ts"));
+    const cluster = new Cluster(path.join(checkout, "bin/lockd.js"), client.HttpLockd);
     try {
       await cluster.#start(options);
       return cluster;
@@ -109,7 +122,7 @@ export class Cluster {
   client(endpoints: string | readonly string[], bundle = this.bundles.coordinator): HttpLockd {
     const credentials = readCredentials(bundle);
     const limits = { httpTimeoutMs: 60_000, keepAliveTimeoutMs: 60_000, closeTimeoutMs: 60_000 };
-    const lockd = new HttpLockd({
+    const lockd = new this.#Client({
       endpoints,
       credentials,
       wire: "never",
@@ -250,7 +263,7 @@ export class Cluster {
       url,
       directory,
       lockd: this.client(url),
-      program: options.program ?? currentProgram,
+      program: this.#program,
       launcher: options.launcherOf?.(name) ?? [],
       // The first option is the one that the start script gives.
       nodeOptions: [

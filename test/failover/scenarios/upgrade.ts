@@ -1,4 +1,4 @@
-/** A cluster of a release is upgraded one server at a time, while clients commit. */
+/** A cluster of the last release is upgraded under load: standbys, then owners, then programs. */
 import assert from "node:assert/strict";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,14 +16,12 @@ class Counter {
   lastError: unknown;
   readonly #key: string;
   readonly #clients: readonly Library.LockdClient[];
-  readonly #pauseMs: number;
   readonly #running: Promise<void>;
   #unknown = 0;
   #isStopping = false;
 
-  constructor(key: string, clients: readonly Library.LockdClient[], pauseMs: number) {
+  constructor(key: string, clients: readonly Library.LockdClient[]) {
     this.#key = key;
-    this.#pauseMs = pauseMs;
     this.#clients = clients;
     this.#running = this.#run();
   }
@@ -66,31 +64,25 @@ class Counter {
         this.lastError = error;
         if (isCommitting && (error as Library.LockdError).outcomeUnknown) this.#unknown += 1;
       }
-      await sleep(this.#pauseMs);
+      await sleep(100);
     }
   }
 }
 
-/** One counter for each release of the library, and for each kind of certificate. */
-async function startCounters(stage: Stage, from: Release): Promise<Counter[]> {
+/** One counter for each kind of certificate. */
+async function startCounters(stage: Stage, version: Release | "this checkout"): Promise<Counter[]> {
   const { islands, bundles } = stage.cluster;
-  const counters: Counter[] = [];
-  // The heavier load takes both cores, so only the upgrade that most users make gets it.
-  const pauseMs = from === lastRelease ? 100 : 500;
-  for (const checkout of [await checkoutOf(from), await checkoutOf("this checkout")]) {
-    const entry = pathToFileURL(path.join(checkout, "dist/index.js"));
-    const { createClient }: typeof Library = await import(entry.href);
-    for (const bundlePath of [bundles.client, bundles.coordinator]) {
-      const clients = islands.map(({ endpoints }) => createClient({ endpoints, bundlePath }));
-      counters.push(new Counter(`counter/${stage.newId()}`, clients, pauseMs));
-    }
-  }
-  return counters;
+  const entry = pathToFileURL(path.join(await checkoutOf(version), "dist/index.js"));
+  const { createClient }: typeof Library = await import(entry.href);
+  return [bundles.client, bundles.coordinator].map((bundlePath) => {
+    const clients = islands.map(({ endpoints }) => createClient({ endpoints, bundlePath }));
+    return new Counter(`counter/${stage.newId()}`, clients);
+  });
 }
 
-export async function rollingUpgrade(stage: Stage, from: Release): Promise<void> {
+export async function rollingUpgrade(stage: Stage): Promise<void> {
   const { cluster, topology } = stage;
-  const counters = await startCounters(stage, from);
+  const counters = await startCounters(stage, lastRelease);
   /** Restarts what is down, and waits until each counter has committed through each island. */
   const carryOn = async (): Promise<void> => {
     await cluster.restore();
@@ -130,6 +122,8 @@ export async function rollingUpgrade(stage: Stage, from: Release): Promise<void>
       await leaderDiesAfterDeciding(await Stage.on(cluster, topology, island), "does nothing");
     }
     for (const island of rest) await upgrade(await upgradeStandbys(island));
+    counters.push(...(await startCounters(stage, "this checkout")));
+    await carryOn();
   } finally {
     await Promise.all(counters.map((counter) => counter.stop()));
   }

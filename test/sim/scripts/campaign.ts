@@ -1,8 +1,9 @@
 /** Runs the scripts of many seeds, and prints a shrunk script for each kind of failure. */
+import { lastRelease } from "../../support/releases.ts";
 import { firstDifference, rightEvents } from "./compare.ts";
 import { scriptOf, siteOf } from "./generate.ts";
 import { scriptText } from "./print.ts";
-import { brokenInRelease, type ComparedRelease, type Rule, rules } from "./rules.ts";
+import { type Rule, rules } from "./rules.ts";
 import { type Run, runScript } from "./run.ts";
 import { type Script, siteKinds } from "./script.ts";
 import { shrink } from "./shrink.ts";
@@ -11,8 +12,7 @@ import type { Sites } from "./sites.ts";
 export interface Campaign {
   readonly seeds: readonly number[];
   readonly sites: Sites;
-  readonly release: ComparedRelease;
-  /** Those of that release, if the scripts are to run there too. */
+  /** Those of the last release, if the scripts are to run there too. */
   readonly earlierSites: Sites | undefined;
   /** The number of seeds that are shrunk for each kind of failure. */
   readonly examples: number;
@@ -26,17 +26,16 @@ interface Trial {
   readonly effects: string | undefined;
 }
 
-/** The seeds up to this one test every rule, and find every known fault of a release. */
+/** The seeds up to this one test every rule. */
 const coveringSeeds = 400;
 
 const comparisonsMax = 3;
 
 /** True if every seed has passed. */
 export async function runCampaign(campaign: Campaign): Promise<boolean> {
-  const { seeds, examples, trace, release } = campaign;
+  const { seeds, examples, trace } = campaign;
   const failedSeeds = new Map<string, number[]>();
   const tested: Rule[] = [];
-  const brokenEarlier: Rule[] = [];
   let commands = 0;
   let compared = 0;
   for await (const seed of seedsBySite(campaign)) {
@@ -45,10 +44,7 @@ export async function runCampaign(campaign: Campaign): Promise<boolean> {
     if (trace) console.log(scriptText(script, run));
     commands += run.events.length;
     tested.push(...run.verdict.tested);
-    if (earlier !== undefined) {
-      compared += rightEvents(earlier).length;
-      brokenEarlier.push(...earlier.verdict.broken);
-    }
+    if (earlier !== undefined) compared += rightEvents(earlier).length;
     for (const failure of failures) {
       const before = failedSeeds.get(failure) ?? [];
       failedSeeds.set(failure, [...before, seed]);
@@ -59,16 +55,12 @@ export async function runCampaign(campaign: Campaign): Promise<boolean> {
     console.log(`${failed.length} seeds, first ${failed.slice(0, 8).join(", ")}: ${failure}`);
   }
   const failedCount = new Set([...failedSeeds.values()].flat()).size;
-  const comparison = campaign.earlierSites ? `, ${compared} compared with ${release}` : "";
+  const comparison = campaign.earlierSites ? `, ${compared} compared with ${lastRelease}` : "";
   console.log(
     `sim scripts: ${seeds.length} seeds, ${commands} commands${comparison}; ${failedCount} failed`,
   );
   if (!seeds.includes(1) || !seeds.includes(coveringSeeds)) return failedCount === 0;
-  const testsAll = showCounts("tested", Object.keys(rules), tested);
-  const findsAll =
-    !campaign.earlierSites ||
-    showCounts(`broken in ${release}`, brokenInRelease[release], brokenEarlier);
-  return failedCount === 0 && testsAll && findsAll;
+  return showTested(tested) && failedCount === 0;
 }
 
 /** Yields each seed while the servers of its site run. */
@@ -114,22 +106,18 @@ async function showShrunk(seed: number, failure: string, campaign: Campaign): Pr
     return failures.includes(failure);
   });
   const { run, effects } = await tryScript(script, campaign);
-  const flag = campaign.earlierSites ? ` --compare --release ${campaign.release}` : "";
+  const flag = campaign.earlierSites ? " --compare" : "";
   console.log(`sim scripts: seed ${seed}: ${failure}\n${scriptText(script, run)}`);
   if (effects) console.log(effects);
   console.log(`  replay: npm run sim:scripts -- --seed ${seed}${flag}\n`);
 }
 
-/** True if each of the expected rules has occurred. */
-function showCounts(
-  title: string,
-  expected: readonly string[],
-  occurred: readonly string[],
-): boolean {
-  const groups = Map.groupBy(occurred, (rule) => rule);
+/** True if every rule was tested. */
+function showTested(tested: readonly Rule[]): boolean {
+  const groups = Map.groupBy(tested, (rule): string => rule);
   const counts = [...groups].map(([rule, group]) => `${rule} ${group.length}`);
-  const missing = expected.filter((rule) => !groups.has(rule));
-  console.log(`  seeds in which a rule was ${title}: ${counts.join(", ")}`);
-  if (missing.length > 0) console.log(`  failed, because never ${title}: ${missing.join(", ")}`);
+  const missing = Object.keys(rules).filter((rule) => !groups.has(rule));
+  console.log(`  seeds in which a rule was tested: ${counts.join(", ")}`);
+  if (missing.length > 0) console.log(`  failed, because never tested: ${missing.join(", ")}`);
   return missing.length === 0;
 }

@@ -6,7 +6,6 @@ import { regressionSeeds } from "../campaign.ts";
 import { seedsOf } from "../seed-selection.ts";
 import { runCampaign } from "./campaign.ts";
 import { replaceGlobals } from "./machine.ts";
-import { brokenInRelease, type ComparedRelease } from "./rules.ts";
 import { Sites } from "./sites.ts";
 
 const { values } = parseArgs({
@@ -17,7 +16,6 @@ const { values } = parseArgs({
     examples: { type: "string", default: "1" },
     checkout: { type: "string" },
     compare: { type: "boolean", default: false },
-    release: { type: "string", default: lastRelease },
     trace: { type: "boolean", default: false },
   },
 });
@@ -30,16 +28,13 @@ const selection = {
 };
 const seeds = values.seed === undefined ? seedsOf(selection) : [Number(values.seed)];
 const sites = new Sites(path.resolve(values.checkout ?? (await checkoutOf("this checkout"))));
-const release = values.release as ComparedRelease;
-if (!(release in brokenInRelease)) throw new Error(`scripts cannot be compared with ${release}`);
-const earlierSites = values.compare ? new Sites(await checkoutOf(release)) : undefined;
+const earlierSites = values.compare ? new Sites(await checkoutOf(lastRelease)) : undefined;
 
 replaceGlobals();
 const examples = Number(values.examples);
 const hasPassed = await runCampaign({
   seeds,
   sites,
-  release,
   earlierSites,
   examples,
   trace: values.trace,

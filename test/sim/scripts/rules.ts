@@ -42,35 +42,6 @@ export const rules = { ...effectRules, ...noteRules };
 
 export type Rule = keyof typeof rules;
 
-const brokenIn050: readonly Rule[] = [
-  "released",
-  "whole",
-  "variables",
-  "expired",
-  "otherIsland",
-  "ownLease",
-  "renews",
-  "wrongIsland",
-  "wrongQueue",
-  "untied",
-  "childAlone",
-  "namesStaged",
-  "namesHeld",
-  "warnsOfLoss",
-  "childWarns",
-  "tooLate",
-];
-
-/** The releases to compare with, and the faults that the model must go on finding in each. */
-export const brokenInRelease = {
-  "0.5.0": brokenIn050,
-  "0.6.0": ["childQuiet", "outerLock", "noStorageKey"],
-  "0.7.0": ["namesFreedLock", "runNamesStaged"],
-  "0.8.0": [],
-} satisfies Record<string, readonly Rule[]>;
-
-export type ComparedRelease = keyof typeof brokenInRelease;
-
 export class Verdict {
   readonly tested = new Set<Rule>();
   readonly broken = new Set<Rule>();

@@ -24,17 +24,6 @@ async function isFound(code: LibraryCode, name: string, law: Law): Promise<boole
 }
 
 describe("the sweep finds", { timeout }, () => {
-  test.for([
-    ["whole", "await using, with two keys"],
-    ["dead letters", "a worker that calls lockd"],
-    ["told", "withLease of an unchanged key, joined by a message"],
-    ["told", "a transaction, joined by another program"],
-    ["prompt", "six releases"],
-    ["quiet", "a rollback in finally"],
-  ] as const)("that 0.7.0 breaks the law: %s", async ([law, program]) => {
-    expect(await isFound(await codeOfRelease("0.7.0"), program, law)).toBe(true);
-  });
-
   const failures = "client/retry/recent-failures";
   const session = "client/leases/session";
   const mutants: readonly (readonly [string, Law, string, Patch])[] = [

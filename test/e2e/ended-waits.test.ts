@@ -1,13 +1,13 @@
-/** Every library goes on after a server has ended its waits, as it does after a blocked event loop. */
+/** A library goes on after a server has ended its waits, as it does after a blocked event loop. */
 import path from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import type * as Library from "../../src/index.ts";
 import { silentTelemetry } from "../../src/ports/telemetry.ts";
 import { startRealServer } from "../support/real-server.ts";
-import { checkoutOf, currentAndReleases } from "../support/releases.ts";
+import { checkoutOf, currentAndLast } from "../support/releases.ts";
 import { until } from "../support/until.ts";
 
-test.each(currentAndReleases)("the waiters and workers of %s are served", async (version) => {
+test.each(currentAndLast)("the waiters and workers of %s are served", async (version) => {
   const library: typeof Library = await import(
     path.join(await checkoutOf(version), "dist/index.js")
   );

@@ -1,26 +1,23 @@
-/** Keys and messages join the id of a plain lease or delivery, on a store shared with 0.7.0. */
+/** Keys and messages join a plain lease or delivery, on a store shared with the last release. */
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { LocalLockd } from "../../src/embedded/local-lockd.ts";
-import { checkoutOf } from "../support/releases.ts";
+import { checkoutOf, lastRelease as past } from "../support/releases.ts";
 import { Sandbox } from "./sandbox.ts";
 
 const current = "this checkout";
-/** The last release whose engine may end a plain lease or delivery without what has joined it. */
-const past = "0.7.0";
 
 type Version = typeof current | typeof past;
 type Variables = Readonly<Record<string, string>>;
 
 interface Mix {
-  readonly server: Version | "none";
+  readonly server: typeof current | "none";
   readonly holder: Version;
   readonly joiner: Version;
 }
 
 const mixes: readonly Mix[] = [
   { server: current, holder: past, joiner: past },
-  { server: past, holder: current, joiner: current },
   { server: "none", holder: current, joiner: past },
   { server: "none", holder: past, joiner: current },
 ];
@@ -44,7 +41,7 @@ async function commandsOf(version: Version, store: string) {
 }
 
 async function open(mix: Mix) {
-  const home = await sandboxOf(mix.server === "none" ? current : mix.server);
+  const home = await sandboxOf(current);
   if (mix.server !== "none") {
     const flags = ["--disable-mtls", "--disable-storage-encryption", "--drain-grace=0s"];
     const server = await home.serve(flags);
@@ -62,11 +59,6 @@ async function open(mix: Mix) {
     joiner: await commandsOf(mix.joiner, store),
     version: async (key: string) => (await lockd.status({ key })).version,
     count: async (queue: string) => (await lockd.observation.messages({ queue })).messages.length,
-    /** What the past engine has left staged must be whole, so a commit by id still applies it. */
-    async commitRest(txnId: string, endedBy = mix.holder): Promise<void> {
-      if ((mix.server === "none" ? endedBy : mix.server) === current) return;
-      expect((await lockd.transactions.decide({ txnId, state: "commit" })).state).toBe("commit");
-    },
   };
 }
 
@@ -78,7 +70,7 @@ async function changeKey(run: Store["holder"], key: string, txnId?: string): Pro
   return lease;
 }
 
-async function joinLeases({ holder, joiner, version, count, commitRest }: Store): Promise<void> {
+async function joinLeases({ holder, joiner, version, count }: Store): Promise<void> {
   const rows = [
     { name: "a", joinsKey: false, ending: "release", effects: [1, 0, 1] },
     { name: "b", joinsKey: true, ending: "release", effects: [1, 1, 1] },
@@ -91,14 +83,13 @@ async function joinLeases({ holder, joiner, version, count, commitRest }: Store)
     await joiner(`enqueue ${name} x --txn-id ${txnId}`);
     expect(await count(name)).toBe(0);
     await holder(ending, lease);
-    if (ending === "release") await commitRest(txnId);
     const seen = [await version(name), await version(`${name}-joined`), await count(name)];
     expect(seen, `${name}: ${ending}`).toEqual(effects);
   }
 }
 
 /** A program sends only the release, so the engine alone must find what has joined. */
-async function joinProgram({ lockd, joiner, version, count, commitRest }: Store): Promise<void> {
+async function joinProgram({ lockd, joiner, version, count }: Store): Promise<void> {
   for (const key of ["released", "updated"]) {
     const lease = await lockd.acquire({ key, owner: "w", ttlSeconds: 600 });
     await lockd.update(lease, Buffer.from("1"));
@@ -106,14 +97,13 @@ async function joinProgram({ lockd, joiner, version, count, commitRest }: Store)
     await joiner(`enqueue ${key} x --txn-id ${lease.txnId}`);
     if (key === "released") await lockd.release(lease);
     else await lockd.update({ ...lease, release: "commit" }, Buffer.from("2"));
-    await commitRest(lease.txnId, current);
     const seen = [await version(key), await version(`${key}-joined`), await count(key)];
     expect(seen, key).toEqual([1, 1, 1]);
   }
 }
 
 async function joinDeliveries(store: Store): Promise<void> {
-  const { lockd, holder, joiner, version, count, commitRest } = store;
+  const { lockd, holder, joiner, version, count } = store;
   async function take(queue: string) {
     await lockd.queues.enqueue({ queue }, Buffer.from("x"));
     const job = await holder(`dequeue ${queue} --visibility 10m --payload-out ${queue}.txt`);
@@ -123,7 +113,6 @@ async function joinDeliveries(store: Store): Promise<void> {
   const acked = await take("d");
   await joiner(`enqueue d-sent x --txn-id ${acked.txnId}`);
   await holder("ack", acked.job);
-  await commitRest(acked.txnId);
   expect([await count("d"), await count("d-sent")]).toEqual([0, 1]);
 
   const nacked = await take("e");
