@@ -8,7 +8,7 @@
 import { createHash } from "node:crypto";
 import { type EnrolledClient, isSerial } from "./revocations.ts";
 
-/** Enough for 66 years. Released servers rely on this number: a higher one would escape them. */
+/** Enough for 66 years. Each server relies on this number: more renewals would escape it. */
 export const renewalsMax = 100;
 
 /** The list is rewritten whole, so it keeps only this many enrolments: those that expire last. */
@@ -34,7 +34,7 @@ export function isRevokedClient(client: EnrolledClient, revoked: ReadonlySet<str
   return issuedSerials(client).some((serial) => revoked.has(serial));
 }
 
-/** Adds the other known serials of revoked enrolments, which servers of 0.3.0 cannot derive. */
+/** Adds the other known serials of revoked enrolments, so that a list names all that it refuses. */
 export function withRenewals(serials: readonly string[], clients: readonly EnrolledClient[]) {
   const revoked = new Set(serials);
   const more = clients.filter((client) => isRevokedClient(client, revoked)).flatMap(issuedSerials);

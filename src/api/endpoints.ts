@@ -41,7 +41,6 @@ export function ownerPath(writer: string): string {
 /**
  * Makes the owner write a frame to its log, and returns its status. A client that finds this frame
  * in a store knows that the server owns that very store, and not an original of which the store is
- * a copy. A 0.2.0 server ignores `renew` and reports its last frame, which is also the last frame
- * of a copy only for a few seconds.
+ * a copy.
  */
 export const renewalPath = "/readyz?serving=1&verbose=1&renew=1";

@@ -1,8 +1,7 @@
 /**
- * Sends durations with millisecond precision. The protocol has whole seconds, and servers refuse
- * unknown fields. So a request has its seconds rounded up, and the exact values travel where a
- * Go or 0.1.0 server ignores them: as `ttl_seconds=0.3,block_seconds=1.5` in a header, or in the
- * context of a WebSocket packet.
+ * Sends durations with millisecond precision. The protocol's fields have whole seconds, so a
+ * request has them rounded up, and the exact values travel beside it: as
+ * `ttl_seconds=0.3,block_seconds=1.5` in a header, or in the context of a WebSocket packet.
  */
 import { failure } from "./errors.ts";
 import { rowsOf } from "./operations/fields.ts";

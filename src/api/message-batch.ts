@@ -69,7 +69,7 @@ export interface MessageBatch {
    * other messages with this key are refused.
    */
   readonly idempotencyKey?: string | undefined;
-  /** The messages appear when this transaction commits. Servers of 0.3.0 refuse the field. */
+  /** The messages appear when this transaction commits. */
   readonly txnId?: string | undefined;
   /** See `DecideRequest.txnLocal`. */
   readonly txnLocal?: boolean | undefined;

@@ -193,7 +193,7 @@ export function keyName(address: KeyAddress, isExact = false): string {
 /**
  * Tells spellings apart, and sorts keys into the order in which all clients take them. The folded
  * name comes first, so that the order is the same whether the namespace is exact or not. A
- * namespace prefix counts, as it does for the clients of 0.2.0 and 0.3.0.
+ * namespace prefix counts. Clients that differ in this order can deadlock, so it must not change.
  */
 export function lockOrderName(address: KeyAddress, suffix = ""): string {
   const namespace = normalizeNamespace(address.namespace, "default");

@@ -113,8 +113,7 @@ export interface SetNamespaceConfigRequest extends NamespaceConfigRequest {
   readonly keys?: string | undefined;
   /**
    * How long the record of a key without state and attachments outlives its last lease; 0: for
-   * ever. Any other new value needs read and write access to all namespaces, and locks releases up
-   * to 0.3.0 out of the store.
+   * ever. Any other new value needs read and write access to all namespaces.
    */
   readonly retentionSeconds?: number | undefined;
   /** Apply the change only if the stored configuration has this etag. */

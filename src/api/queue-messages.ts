@@ -155,17 +155,14 @@ export interface MessageAddress extends QueueAddress {
 
 /** What a consumer says about the result of its job. */
 export interface GivenResult {
-  /** Up to 64 KiB of JSON, kept if the queue keeps outcomes. Servers of 0.3.0 refuse the field. */
+  /** Up to 64 KiB of JSON, kept if the queue keeps outcomes. */
   readonly result?: unknown;
   /** In place of `result`: why the consumer could not send it. The outcome keeps this reason. */
   readonly droppedResult?: string | undefined;
 }
 
 export interface AckRequest extends MessageAddress, GivenResult {
-  /**
-   * The ack rolls its local transaction back if the store has lost any of these. Go and pre-0.6.0
-   * servers refuse it.
-   */
+  /** The ack rolls its local transaction back if the store has lost any of these. */
   readonly expected?: readonly ExpectedParticipant[] | undefined;
   readonly stateEtag?: string | undefined;
 }
@@ -201,7 +198,7 @@ export interface NackRequest
 
 export interface NackResult {
   readonly requeued: true;
-  /** The message's TTL ends before its next attempt. Servers up to 0.6.0 do not report this. */
+  /** The message's TTL ends before its next attempt. */
   readonly expiresFirst?: true | undefined;
   readonly metaEtag: string;
   readonly correlationId: string;

@@ -3,7 +3,6 @@
 /** A worker that neither waits nor holds a message still counts for so long after its last call. */
 export const workerAbsenceSecondsMax = 60;
 
-/** Servers before 0.4.0 send neither field. */
 export interface WorkerCount {
   /**
    * The owner names that wait for a message, hold one, or have asked for one or settled one in the
@@ -22,7 +21,6 @@ export interface LongJobs {
   readonly runningSeconds: number;
 }
 
-/** Servers before 0.4.0 send none of these fields. */
 export interface QueueActivity extends WorkerCount {
   /** Seconds since the oldest delivery in flight began; absent if there is none. */
   readonly runningSeconds?: number | undefined;

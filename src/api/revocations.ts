@@ -67,13 +67,13 @@ export interface Revocations {
   add(request: RevokeRequest, call?: LockdCall): Promise<RevokedSerials>;
   /** Returns the store's list. Bundles and denylist files may revoke further serials. */
   list(request: Record<never, never>, call?: LockdCall): Promise<RevokedSerials>;
-  /** Lists the enrolled clients. An island first asks the others. @throws server_too_old */
-  clients?(request: Record<never, never>, call?: LockdCall): Promise<EnrolledClients>;
+  /** Lists the enrolled clients. An island first asks the others. */
+  clients(request: Record<never, never>, call?: LockdCall): Promise<EnrolledClients>;
   /**
    * Between servers: adds the caller's serials and clients to the store, and returns the store's.
-   * @throws invalid_body, store_corrupt, server_too_old
+   * @throws invalid_body, store_corrupt
    */
-  exchange?(request: ExchangeRequest, call?: LockdCall): Promise<Exchanged>;
+  exchange(request: ExchangeRequest, call?: LockdCall): Promise<Exchanged>;
 }
 
 /** The command that repairs a damaged list. */

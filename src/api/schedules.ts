@@ -1,7 +1,4 @@
-/**
- * Repeating jobs: a schedule turns each occurrence of a cron expression into one message. Go and
- * pre-0.3.0 servers lack these calls.
- */
+/** Repeating jobs: a schedule turns each occurrence of a cron expression into one message. */
 import type { LockdCall } from "./call.ts";
 import type { EnqueueRequest, MessageState } from "./queues.ts";
 
@@ -14,7 +11,6 @@ export interface ScheduleAddress {
   readonly name?: string | undefined;
 }
 
-/** Servers of 0.3.0 lack these options. */
 export interface OccurrenceOptions {
   /** The ordered group of each message. */
   readonly group?: string | undefined;
@@ -97,7 +93,7 @@ export interface ScheduleListRequest {
 export interface ScheduleList {
   readonly schedules: readonly Schedule[];
   readonly cursor: string | undefined;
-  /** The store's clock, which occurrences follow. Servers of 0.3.0 do not send it. */
+  /** The store's clock, which occurrences follow. */
   readonly nowUnixMs?: number | undefined;
 }
 
@@ -113,6 +109,6 @@ export interface Schedules {
   list(request: ScheduleListRequest, call?: LockdCall): Promise<ScheduleList>;
   /** Ends a schedule. Messages that are already due stay in the queue. Idempotent. */
   remove(request: ScheduleAddress, call?: LockdCall): Promise<RemoveScheduleResult>;
-  /** Adds a message now, unless `noOverlap` forbids it. Not in 0.3.0. @throws schedule_not_found */
+  /** Adds a message now, unless `noOverlap` forbids it. @throws schedule_not_found */
   run(request: RunScheduleRequest, call?: LockdCall): Promise<RunScheduleResult>;
 }

@@ -41,7 +41,7 @@ export interface DecideRequest {
   readonly participants?: readonly TxnParticipant[] | undefined;
   /**
    * For the commit or prepare of a local transaction, which is rolled back if the store has lost
-   * any of these. Go and pre-0.6.0 servers ignore it.
+   * any of these.
    */
   readonly expected?: readonly ExpectedParticipant[] | undefined;
   /** Extends the deadline of a pending transaction; never shortens it. */
@@ -60,7 +60,7 @@ export interface DecideRequest {
   readonly decider?: string | undefined;
   /**
    * With `decider`: tells that database from its copies. A prepare records it, and a report with
-   * another one is refused. A server of 0.3.0 ignores it.
+   * another one is refused.
    */
   readonly fingerprint?: string | undefined;
   /** "1" if a server forwards the request to the leader, which then does not forward it again. */
@@ -81,10 +81,7 @@ export interface TxnResult {
   readonly txnId: string;
   /** The recorded state; differs from the requested one if an earlier decision stands. */
   readonly state: TxnState;
-  /**
-   * Repeats the request's `decider`. A Go or pre-0.3.0 server ignores that field, and omits this
-   * one.
-   */
+  /** Repeats the request's `decider`. */
   readonly decider?: string | undefined;
   /** Between servers, while it is pending: the latest deadline that the leader knows. */
   readonly expiresAtUnix?: number | undefined;

@@ -260,12 +260,6 @@ export const forDecider: Readonly<Record<string, Case>> = {
     await paused.resume();
     assert.deepEqual([await s.subject.count(s.value), await s.isHeld("lock")], [1, false]);
   },
-  async "X18 with a server that knows no databases, everything is rolled back"(s) {
-    const by = await s.open();
-    by.program.hasOldServer = true;
-    await assert.rejects(s.order(by), { code: "server_too_old" });
-    await s.expect("rollback");
-  },
   async "X20 an unrelated store deletes none of this store's rows"(s) {
     await s.killAt("report");
     const { database } = await s.open(await s.newStore());

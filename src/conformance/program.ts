@@ -24,8 +24,6 @@ export function overriding<T extends object>(target: () => T, own: Partial<T>): 
 export class Program {
   /** True makes the database's commit succeed, and its response get lost. */
   losesResponse = false;
-  /** True makes its stores behave like servers that know nothing of databases. */
-  hasOldServer = false;
   /** Pauses take no time on it, and nothing runs in the background unless a case asks for that. */
   readonly clock: ClientClock;
   /** Each ends one transaction that is open, as a database does when its connection closes. */
@@ -81,8 +79,7 @@ export class Program {
     const decide: Transport["transactions"]["decide"] = (request, call) => {
       const { decider, state } = request;
       const step = decider === undefined ? undefined : state === "pending" ? "prepare" : "report";
-      const known = this.hasOldServer ? { ...request, decider: undefined } : request;
-      return this.#call(step, () => current().transactions.decide(known, call));
+      return this.#call(step, () => current().transactions.decide(request, call));
     };
     const transactions = overriding(() => current().transactions, {
       decide,

@@ -157,7 +157,7 @@ test("calls that stage nothing, and changes by others, fail no release", async (
   expect(await client.load("k")).toEqual({ n: 2 });
 });
 
-test("changes that an older server has not counted are committed", async () => {
+test("staged changes that were stored without their count are committed", async () => {
   const { client, store, restart } = fixture();
   const lease = await client.acquire("k");
   await lease.save({ n: 1 });

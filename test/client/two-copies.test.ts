@@ -3,9 +3,7 @@
  * runner that resets modules. What one copy made works with the other.
  */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import type { InternalClient } from "../../src/client/client.ts";
-import type { ConsumerContext, LeaseSession, LockdClient } from "../../src/index.ts";
-import { centsAt, founded } from "../features/islands/client/islands-fixture.ts";
+import type { LeaseSession, LockdClient } from "../../src/index.ts";
 
 type Library = typeof import("../../src/index.ts");
 let [first, second]: Library[] = [];
@@ -76,27 +74,4 @@ test("withLease forwards an abort to a session of the other copy", async () => {
     expect(lease.signal.reason).toBe("stop");
   };
   await expect(withLease(lockd, request, work, abort.signal)).rejects.toBe("stop");
-});
-
-test("a state is mutated through a client without a mutator, as that of 0.3.0", async () => {
-  const { startConsumers } = second as Library;
-  await using old = await (first as Library).openLockd({ store: "mem://" });
-  delete (old as InternalClient).options.mutator;
-  await old.enqueue("jobs", "hello");
-  const { promise, resolve } = Promise.withResolvers<unknown>();
-  const handler = async ({ state }: ConsumerContext) => {
-    await state?.mutate("/n++");
-    resolve(await state?.load());
-  };
-  startConsumers(old, [{ queue: "jobs", withState: true, handler, onError: resolve }]);
-  expect(await promise).toEqual({ n: 1 });
-});
-
-test("tx.on takes a client that lacks what one of 0.3.0 lacks", async () => {
-  const { there, transfer } = await founded();
-  const { shared, options } = there.client as InternalClient;
-  Reflect.deleteProperty(shared, "acquires");
-  delete options.mutator;
-  await transfer();
-  expect(await centsAt(there)).toBe(5);
 });

@@ -241,10 +241,10 @@ const readSteps: readonly Step[] = [
   [
     observationCalls.changes,
     async (scenario) => {
-      const { key, storedKey, owner, expect } = scenario;
+      const { key, storedKey, expect } = scenario;
       const committed = { kind: "state_committed", key: storedKey };
       expect(await firstChange(scenario, { key, fromVersion: 0 })).toMatchObject(committed);
-      const byPrefix = { prefix: key, slotWaiter: owner, fromVersion: 0 };
+      const byPrefix = { prefix: key, fromVersion: 0 };
       expect(await firstChange(scenario, byPrefix)).toMatchObject(committed);
     },
   ],

@@ -8,7 +8,6 @@ import {
   LockdTimeoutError,
   LockdTransportError,
 } from "../../api/errors.ts";
-import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import type { Call, CallOptions } from "./call-types.ts";
 
@@ -102,19 +101,4 @@ export function isTransient(error: unknown): boolean {
   if (error instanceof LockdTimeoutError) return true;
   if (error instanceof LockdTransportError) return !error.fatal;
   return error instanceof LockdApiError && (error.status === 429 || error.status >= 500);
-}
-
-/** A client, which may come from another installed version of this library. */
-export interface CallingClient {
-  carrierCall(options: Call<object> | undefined): TransportCall;
-}
-
-/**
- * A call's options as the transport takes them. @throws LockdConfigError if the client is closed
- */
-export function transportOptions(
-  client: CallingClient,
-  options: Call<object> | undefined,
-): TransportCall {
-  return client.carrierCall(options);
 }

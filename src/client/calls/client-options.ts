@@ -58,11 +58,8 @@ export type ResolvedSessionOptions = Complete<SessionOptions> &
     readonly releaseTimeoutMs: number;
     /** `closeTimeoutMs` if the program has set it. The default does not end forwarding. */
     readonly givenCloseTimeoutMs?: number | undefined;
-    /**
-     * Undefined for the leases of commands, which have no sessions. A client of 0.3.0 lacks it too,
-     * and is given one before this copy of the library makes sessions or messages on it.
-     */
-    mutator?: Mutator | undefined;
+    /** Undefined for the leases of commands, which have no sessions. */
+    readonly mutator?: Mutator | undefined;
   };
 
 export const silentLogger: ClientLogger = { debug() {}, warn() {} };

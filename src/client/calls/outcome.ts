@@ -13,7 +13,7 @@ import { errorInfo } from "../../api/last-error.ts";
 import type { Sending, TransportCall } from "../../api/transport-call.ts";
 import { withDetails } from "../../api/with-details.ts";
 
-/** The sentences in which servers up to 0.3.0, and this one, name a recorded decision. */
+/** The sentences in which a server names a recorded decision. */
 const statement =
   /^transaction \S+ is (?:already decided: (commit|rollback)$|(committed|rolled back), but )/;
 

@@ -5,7 +5,6 @@
 import { escapeControls } from "../../api/control-characters.ts";
 import { isQueueKey } from "../../api/names.ts";
 import { BusySet } from "../../platform/bytes/busy-map.ts";
-import { transportOptions } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { warnProgram } from "./client-options.ts";
 import { withoutRestartWait } from "./holder-calls.ts";
@@ -112,7 +111,7 @@ export class SentMessages {
 /** Undefined if the messages are committed, or a holder may still commit them. */
 async function fateOf(txnId: string, { client, count }: Sent, isLikely: boolean) {
   const { lockd } = client;
-  const call = transportOptions(client, { ...withoutRestartWait, timeoutMs: lookupTimeoutMs });
+  const call = client.transportOptions({ ...withoutRestartWait, timeoutMs: lookupTimeoutMs });
   // With narrow rights the participants are costly, and most calls have committed.
   const known = isLikely ? undefined : await lockd.transactions.replay({ txnId }, call);
   if (known?.state === "commit") return undefined;

@@ -1,7 +1,7 @@
 /** The library's `acquire`, which returns only a lease that is known to run. */
 import { closedError, withoutRetries } from "../../api/transport-call.ts";
 import { unasked } from "../../ports/clock.ts";
-import { isTransient, transportOptions, type WaitMs } from "../calls/call-options.ts";
+import { isTransient, type WaitMs } from "../calls/call-options.ts";
 import type { CallOptions } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { withoutRestartWait } from "../calls/holder-calls.ts";
@@ -72,7 +72,7 @@ async function confirm(
       if (!needsRenewal(grant, input)) return grant;
     }
     const { lease } = grant;
-    const call = () => ({ ...transportOptions(client, limit.left), ...withoutRestartWait });
+    const call = () => ({ ...client.transportOptions(limit.left), ...withoutRestartWait });
     const renew = () => lease.renew(lease.transportOptions(call()));
     await afterRenewal({ clock, what: lease.what, renew, hold: () => lease.knownHold }, () => {});
     if (client.shared.isOver) throw closedError();

@@ -10,10 +10,7 @@ import { failure, LockdError } from "../../api/errors.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { updatePauseMs } from "../retry/backoff.ts";
 
-/**
- * A lease in whole seconds ends up to a second later than requested; on Go and 0.1.0 servers,
- * earlier.
- */
+/** The precision of an expiry in whole seconds. A hold keeps this much as a margin. */
 export const roundedMs = 1_000;
 
 /** Fraction of the lease time by which the clocks of two machines may drift apart. */
@@ -54,10 +51,7 @@ export interface Hold {
   readonly sentAt: number;
   /** The requested TTL. */
   readonly ttlMs: number;
-  /**
-   * The lease is valid until this time: nobody else can be granted the key or message. Other
-   * installed versions of this library read the field of a message by this name.
-   */
+  /** The lease is valid until this time: nobody else can be granted the key or message. */
   readonly sureUntil: number;
 }
 

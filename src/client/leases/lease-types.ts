@@ -11,7 +11,7 @@ export interface AcquireRequest {
   namespace?: string | undefined;
   /** Identity shown to others; not empty. */
   owner: string;
-  /** Lease time, ms, > 0. Go and 0.1.0 servers round it up to seconds. */
+  /** Lease time, ms, > 0. */
   ttlMs: number;
   /** Wait for a held key: ms, "forever" (default) or "none" (one request; 0 means the same). */
   waitMs?: number | "forever" | "none" | undefined;
@@ -207,7 +207,7 @@ export interface StateAccess {
   ): Promise<{ version: number; queryHidden?: boolean }>;
   remove(options?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }>;
   /**
-   * Replaces the state, commits and releases, in one round trip if the server supports that. After
+   * Replaces the state, commits and releases, in one round trip. After
    * a failure the lease is no longer renewed.
    * @throws ConflictError, LeaseLostError
    */

@@ -27,7 +27,7 @@ export function failureBefore(
   inTransaction: readonly OpenSession[],
 ): PrecedingFailure | undefined {
   let usedAtMs = -Infinity;
-  for (const { lease } of inTransaction) usedAtMs = Math.max(usedAtMs, lease.usedAtMs ?? 0);
+  for (const { lease } of inTransaction) usedAtMs = Math.max(usedAtMs, lease.usedAtMs);
   // A save that has ended after the failure does not show that the work went on.
   if (inTransaction.some(({ isCutShort }) => isCutShort)) usedAtMs = -Infinity;
   return failuresOf(lockd)?.preceding(usedAtMs);

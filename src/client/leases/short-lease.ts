@@ -45,7 +45,6 @@ export async function shortenedTo(
   const status = await lockd.status({ namespace, key }, call).catch((error: unknown) => {
     if (!(error instanceof LockdError)) throw error;
   });
-  // A Go server does not say when a lease began, and counts what is left by our clock.
   if (status?.acquiredAtUnix === undefined || status.leaseId !== leaseId) {
     return clearlyShortenedTo(clock, expiresAtUnix, ttlSeconds);
   }

@@ -32,7 +32,6 @@ import type {
   UpdateOptions,
   UpdateResult,
 } from "./lease-types.ts";
-import { releaseLease } from "./release.ts";
 
 const casOptions = { ifEtag: "text", ifVersion: "decimal", ...call } as const;
 const change = { ...casOptions, queryHidden: "flag" } as const;
@@ -252,18 +251,16 @@ export class StateCalls implements StateAccess {
   }
 
   /**
-   * Updates and commits in one durable write if the server supports that, and otherwise in two
-   * calls. The combined call is safe to retry, because the engine remembers a key's last commit.
+   * Updates and commits in one call. That is safe to retry, because the engine remembers a key's
+   * last commit.
    */
   #sendAndRelease(body: BodyIn, options: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
     const commit = async (call: TransportCall): Promise<UpdateResult> => {
       const request = this.#request(options, "commit");
       try {
-        const result = await lease.lockd.update(request, body, call);
-        const response = recordStaged(lease, result);
-        if (result.released) lease.end();
-        else await releaseLease(lease, call);
+        const response = recordStaged(lease, await lease.lockd.update(request, body, call));
+        lease.end();
         lease.isCommitted = true;
         const checked = afterRelease(lease);
         if (checked !== undefined) await checked;

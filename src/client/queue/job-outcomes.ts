@@ -21,7 +21,7 @@ const outagePauseMs = doublingPauses(100, 2_000);
 /** Lookups of a message that is neither queued nor finished: it is staged, or has just moved. */
 const lookupsMax = 3;
 
-/** A job that has finished, or else its message. @throws message_not_found, server_too_old */
+/** A job that has finished, or else its message. @throws message_not_found */
 export async function shownJob(
   { queues, observation }: Pick<Lockd, "queues" | "observation">,
   request: OutcomeRequest,
@@ -42,7 +42,7 @@ export async function shownJob(
 /**
  * The job once it is done. After the first response, outages are waited out; `call.timeoutMs`
  * limits the whole wait.
- * @throws job_dead, job_cancelled, outcome_not_found, timeout, server_too_old
+ * @throws job_dead, job_cancelled, outcome_not_found, timeout
  */
 export async function waitForJob(
   queues: Pick<Queues, "outcome">,

@@ -2,7 +2,7 @@
 import type { Delivery, Queues } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import type { CallingClient } from "../calls/call-options.ts";
+import type { ClientBase } from "../calls/client-base.ts";
 import type { ResolvedSessionOptions } from "../calls/client-options.ts";
 import { sentMessagesOf } from "../calls/sent-messages.ts";
 
@@ -14,7 +14,7 @@ export interface Extender {
 }
 
 /** The parts of a client that a message uses; `lockd work` provides its own. */
-export interface MessageHost extends CallingClient {
+export interface MessageHost extends Pick<ClientBase, "transportOptions"> {
   readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
   readonly options: Pick<
     ResolvedSessionOptions,

@@ -3,7 +3,7 @@ import { plainJson } from "../../api/json-text.ts";
 import type { CancelRequest, ConfigureRequest, DamagedLetter } from "../../api/queues.ts";
 import { closedError, type TransportCall } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
-import { anySignal, callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
+import { anySignal, callOptions, secondsOf } from "../calls/call-options.ts";
 import type { Call, InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { unknownTimeLeft } from "../calls/holder-calls.ts";
@@ -13,7 +13,7 @@ import { withoutEmpty } from "../calls/results.ts";
 import { failuresOf } from "../retry/recent-failures.ts";
 import { deadLetterSteps, purgePage, shownMessage } from "./bulk-calls.ts";
 import { BulkChange } from "./bulk-change.ts";
-import { failureSender } from "./failure-sender.ts";
+import { lastErrorFor } from "./failure-sender.ts";
 import { droppedResultText, shownJob, waitForJob } from "./job-outcomes.ts";
 import { checkedProgress, warnOfDroppedProgress } from "./job-progress.ts";
 import { JobResult, resultWarning } from "./job-result.ts";
@@ -27,13 +27,13 @@ import { sendNack } from "./send-nack.ts";
 export function queueAdmin(client: ClientBase): QueueAdmin {
   const queues = () => client.lockd.queues;
   const asHolder = (options: Call<object> | undefined): TransportCall => {
-    return { ...transportOptions(client, options), leaseLeftMs: unknownTimeLeft };
+    return { ...client.transportOptions(options), leaseLeftMs: unknownTimeLeft };
   };
   return {
     async *list(options) {
       const { namespace } = callOptions(options);
       const read = (cursor?: string) =>
-        queues().list({ namespace, cursor }, transportOptions(client, options));
+        queues().list({ namespace, cursor }, client.transportOptions(options));
       for await (const page of pagesOf(read)) yield* page.queues.map(results.queueSummary);
     },
 
@@ -44,7 +44,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const address = addressOf(client, queue, options);
       const damaged: DamagedLetter[] = [];
       const read = (cursor?: string) =>
-        queues().deadLetters({ ...address, cursor }, transportOptions(client, options));
+        queues().deadLetters({ ...address, cursor }, client.transportOptions(options));
       for await (const page of pagesOf(read)) {
         yield* page.letters.map(results.deadLetter);
         damaged.push(...page.damaged);
@@ -57,7 +57,7 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       const request = { ...addressOf(client, queue, options), messageId };
       const { letter, payload } = await queues().deadLetter(
         request,
-        transportOptions(client, options),
+        client.transportOptions(options),
       );
       const body = new ReadOnceBody(payload, letter.payloadBytes);
       return { ...results.deadLetter(letter), payload: body };
@@ -78,20 +78,18 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
 
     async nack(ids, options) {
       const { delayMs, error, intent } = callOptions(options);
-      const send = failureSender({ error }, client.options.errorDetails);
+      const lastError = lastErrorFor({ error }, client.options.errorDetails);
       const delaySeconds = secondsOf("delayMs", delayMs);
       const request = { ...messageOf(client, ids), delaySeconds, exact: true };
       const call = asHolder(options);
       const failure = failuresOf(client.lockd)?.preceding(-Infinity);
-      const { metaEtag } = await send((lastError) =>
-        sendNack({
-          clock: client.options.clock,
-          call,
-          reason: { lastError, intent },
-          failure,
-          send: (reason, how) => queues().nack({ ...request, ...reason }, how),
-        }),
-      );
+      const { metaEtag } = await sendNack({
+        clock: client.options.clock,
+        call,
+        reason: { lastError, intent },
+        failure,
+        send: (reason, how) => queues().nack({ ...request, ...reason }, how),
+      });
       return { metaEtag };
     },
 
@@ -113,10 +111,10 @@ function operatorCalls(client: ClientBase) {
     change: ConfigureRequest,
   ) => {
     const request = { ...addressOf(client, queue, options), ...change };
-    await client.lockd.queues.configure(request, transportOptions(client, options));
+    await client.lockd.queues.configure(request, client.transportOptions(options));
   };
   const cancel = (queue: string, options: InNamespace | undefined, choice: CancelRequest) =>
-    unknownIfAborted(transportOptions(client, options), (noted) =>
+    unknownIfAborted(client.transportOptions(options), (noted) =>
       client.lockd.queues.cancel({ ...addressOf(client, queue, options), ...choice }, noted),
     );
   return {
@@ -129,10 +127,7 @@ function operatorCalls(client: ClientBase) {
     async *peek(queue, options) {
       const address = addressOf(client, queue, options);
       const read = (cursor?: string) =>
-        client.lockd.observation.messages(
-          { ...address, cursor },
-          transportOptions(client, options),
-        );
+        client.lockd.observation.messages({ ...address, cursor }, client.transportOptions(options));
       for await (const page of pagesOf(read)) yield* page.messages.map(results.queuedMessage);
     },
 
@@ -147,7 +142,7 @@ function operatorCalls(client: ClientBase) {
     async retry(queue, choice, options) {
       const request = { ...addressOf(client, queue, options), ...choice };
       const read = (cursor?: string) =>
-        unknownIfAborted(transportOptions(client, options), (noted) =>
+        unknownIfAborted(client.transportOptions(options), (noted) =>
           client.lockd.queues.retry({ ...request, cursor }, noted),
         );
       const retry = new BulkChange(queue, "messages");
@@ -159,7 +154,7 @@ function operatorCalls(client: ClientBase) {
       const { dryRun, finished } = callOptions(options);
       const request = { ...addressOf(client, queue, options), dryRun, finished };
       const read = (cursor?: string) =>
-        purgePage(client.lockd.queues, { ...request, cursor }, transportOptions(client, options));
+        purgePage(client.lockd.queues, { ...request, cursor }, client.transportOptions(options));
       const purge = new BulkChange(queue, "messages");
       for await (const page of pagesOf(read)) purge.add(page.purged, page);
       return purge.finish();
@@ -179,7 +174,7 @@ function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
   type ShowOptions = Call<{ namespace?: string | undefined; finished?: boolean }>;
   const show = async (queue: string, messageId: string, options?: ShowOptions) => {
     const request = { ...addressOf(client, queue, options), messageId };
-    const call = transportOptions(client, options);
+    const call = client.transportOptions(options);
     const shown = callOptions(options).finished
       ? await shownJob(lockd, request, call)
       : await shownMessage(lockd.observation, request, call);
@@ -191,7 +186,7 @@ function jobCalls(client: ClientBase): Pick<QueueAdmin, "show" | "wait"> {
 
     async wait<Result>(queue: string, messageId: string, options?: InNamespace) {
       const request = { ...addressOf(client, queue, options), messageId };
-      const given = transportOptions(client, options);
+      const given = client.transportOptions(options);
       const closing = new AbortController();
       const call = { ...given, signal: anySignal(given.signal, closing.signal) };
       const forget = client.atClose(async () => closing.abort(closedError()));
@@ -229,7 +224,7 @@ function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["r
     const all = { ...addressOf(client, queue, options), ...choice };
     const letters = new BulkChange(queue, "letters");
     const change = (cursor: string | undefined) =>
-      client.lockd.queues[verb]({ ...all, cursor }, transportOptions(client, options));
+      client.lockd.queues[verb]({ ...all, cursor }, client.transportOptions(options));
     for await (const step of deadLetterSteps(change)) letters.add(step.changed, step);
     return letters.finish();
   };

@@ -12,7 +12,7 @@ import {
 } from "../arguments/argument-checks.ts";
 import { copyOfBody, copyOfDedupeKey, copyOfJson } from "../arguments/copies.ts";
 import { jsonBody, streamedBody } from "../calls/body-input.ts";
-import { callOptions, isStreamLost, positiveMs, transportOptions } from "../calls/call-options.ts";
+import { callOptions, isStreamLost, positiveMs } from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
 import { ClientBase } from "../calls/client-base.ts";
 import { isFirstWarning, warnProgram } from "../calls/client-options.ts";
@@ -67,7 +67,7 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
       call,
       client: this,
     });
-    const { enqueues, batchedEnqueues, gatheredEnqueues, openEnqueues } = this.shared;
+    const { enqueues, batchedEnqueues, openEnqueues } = this.shared;
     const { txnId } = message.request;
     if (txnId !== undefined) {
       const staged = await enqueues.alone(message);
@@ -76,7 +76,7 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     }
     // A batch can belong to one trace only.
     const isAlone = this.options.isTraced();
-    const sent = isAlone ? batchedEnqueues.alone(message) : gatheredEnqueues.add(message);
+    const sent = isAlone ? batchedEnqueues.alone(message) : batchedEnqueues.batcher.add(message);
     openEnqueues.begin();
     try {
       return results.enqueueResult(await sent);
@@ -149,7 +149,7 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
     const { namespace = this.namespace, signal } = callOptions(options);
     const { clock, mayFailOver } = this.options;
     const watch = () =>
-      this.lockd.queues.watch({ namespace, queue }, transportOptions(this, options));
+      this.lockd.queues.watch({ namespace, queue }, this.transportOptions(options));
     async function* open(): AsyncGenerator<QueueWatchEvent> {
       for await (const event of await watch()) yield results.queueEvent(event);
     }
@@ -162,7 +162,7 @@ export class QueueCalls extends ClientBase<QueueShared> implements QueueClient {
 
   readonly queueStats: QueueClient["queueStats"] = async (queue, options) => {
     const { namespace = this.namespace } = callOptions(options);
-    const call = transportOptions(this, options);
+    const call = this.transportOptions(options);
     return results.queueStats(await this.lockd.queues.stats({ namespace, queue }, call));
   };
 
@@ -335,7 +335,6 @@ function checkedEnqueue(
     priority: options.priority,
     group: options.group,
     unique: options.unique,
-    // Left out unless set: old servers refuse the field.
     replace: options.replace || undefined,
     txnId: options.txnId,
     txnLocal: options.txnLocal,

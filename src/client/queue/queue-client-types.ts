@@ -59,7 +59,7 @@ export interface QueueAdmin {
   cancel(queue: string, messageId: string, options?: InNamespace): Promise<protocol.MessageState>;
   /**
    * Cancels the message that has this unique key, and its successor if it has one.
-   * @returns their ids, and what the message was @throws as cancel, and server_too_old
+   * @returns their ids, and what the message was @throws as cancel
    */
   cancelUnique(
     queue: string,
@@ -69,7 +69,7 @@ export interface QueueAdmin {
   /**
    * Makes one delayed message due now, or all that wait for a retry. Their counts stay.
    * @returns how many; 0 for a message that is ready or in flight
-   * @throws LockdApiError with code message_not_found, server_too_old, or at the end store_corrupt
+   * @throws LockdApiError with code message_not_found, or at the end store_corrupt
    */
   retry(
     queue: string,

@@ -95,8 +95,7 @@ export interface DequeueOptions {
   txnLocal?: boolean | undefined;
   /**
    * With `txnId`: roll the transaction back before anybody else can get the message. Otherwise a
-   * late commit applies to everything except the message. Servers without this extension refuse it
-   * with `invalid_body`.
+   * late commit applies to everything except the message.
    */
   txnBound?: boolean | undefined;
   /**
@@ -267,7 +266,7 @@ export interface DeadLetter
 /** A message in its queue, as seen without taking it. */
 export interface QueuedMessage extends Omit<DeadLetter, "diedAt"> {
   readonly state: protocol.MessageState;
-  /** It is delayed because its last delivery failed. Servers before 0.5.0 omit it. */
+  /** It is delayed because its last delivery failed. */
   readonly retrying?: true;
   readonly priority: number;
   /** The end of its delay or delivery; the end of 9999 if a prepared transaction holds it. */

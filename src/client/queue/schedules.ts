@@ -8,7 +8,7 @@ import { invalidOption, isJsonPayload } from "../arguments/argument-checks.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { copyOfJson } from "../arguments/copies.ts";
 import { jsonBody } from "../calls/body-input.ts";
-import { callOptions, secondsOf, transportOptions } from "../calls/call-options.ts";
+import { callOptions, secondsOf } from "../calls/call-options.ts";
 import type { InNamespace } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { warnProgram } from "../calls/client-options.ts";
@@ -75,7 +75,7 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
         ttlMs: msOf("ttlMs", options.ttlMs),
         noOverlap: Boolean(options.noOverlap),
       };
-      const added = await client.lockd.schedules.add(request, transportOptions(client, options));
+      const added = await client.lockd.schedules.add(request, client.transportOptions(options));
       const warning = cronWarning(added.cron);
       if (warning) warnProgram(client.options.logger, "client.schedule.unlike_cron", warning);
       return infoOf(added);
@@ -85,20 +85,20 @@ export function scheduleApi(client: ClientBase): ScheduleApi {
       const read = (cursor?: string) =>
         client.lockd.schedules.list(
           { namespace: namespaceOf(options), cursor },
-          transportOptions(client, options),
+          client.transportOptions(options),
         );
       for await (const page of pagesOf(read)) yield* page.schedules.map(infoOf);
     },
 
     async remove(name, options) {
       const request = { namespace: namespaceOf(options), name };
-      return (await client.lockd.schedules.remove(request, transportOptions(client, options)))
+      return (await client.lockd.schedules.remove(request, client.transportOptions(options)))
         .removed;
     },
 
     run(name, options) {
       const request = { namespace: namespaceOf(options), name, idempotencyKey: mintRepeatKey() };
-      const call = transportOptions(client, options);
+      const call = client.transportOptions(options);
       return unknownIfAborted(call, (noted) => client.lockd.schedules.run(request, noted));
     },
   };

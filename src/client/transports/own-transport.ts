@@ -1,34 +1,24 @@
-/** A program's own transport, which may have been written for a release with fewer calls. */
-import { failure } from "../../api/errors.ts";
-import type { Lockd, Transport } from "../../api/lockd.ts";
+/** A program's own transport. */
+import type { Transport } from "../../api/lockd.ts";
+import { invalidOption } from "../arguments/argument-checks.ts";
 
-/** The client does without these calls, as it does with a server of 0.3.0. */
-const optionalCalls = ["abandon", "awaitSlot", "replace", "storeId"] as const;
-
-/** The transport, refusing the calls that it lacks as a server would. */
-export function withAllCalls(transport: Transport): Lockd {
-  const { queues, schedules } = transport;
-  const missing = optionalCalls.filter((name) => transport[name] === undefined);
-  return withMembers(transport, {
-    ...refusing(missing),
-    ...(queues && !queues.outcome && { queues: withMembers(queues, refusing(["outcome"])) }),
-    ...(schedules && !schedules.run && { schedules: withMembers(schedules, refusing(["run"])) }),
-  }) as Lockd;
-}
-
-function refusing(names: readonly string[]): Record<string, unknown> {
-  const refuse = (name: string) => () =>
-    Promise.reject(failure("not_found", `the transport has no call ${name}`));
-  return Object.fromEntries(names.map((name) => [name, refuse(name)]));
-}
-
-/** `target` may be an instance with private fields, so it is neither copied nor inherited from. */
-function withMembers(target: object, members: Readonly<Record<string, unknown>>): object {
-  if (Object.keys(members).length === 0) return target;
-  const get = (_: object, name: string): unknown => {
-    if (Object.hasOwn(members, name)) return members[name];
-    const member: unknown = Reflect.get(target, name);
-    return typeof member === "function" ? member.bind(target) : member;
+/**
+ * Refuses a transport without the calls that the client makes on its own, or late in a job. A
+ * missing one would otherwise show only when work is half done.
+ * @throws LockdConfigError
+ */
+export function checkTransport(transport: Transport): void {
+  const calls = {
+    abandon: transport.abandon,
+    awaitSlot: transport.awaitSlot,
+    replace: transport.replace,
+    storeId: transport.storeId,
+    "queues.ackMany": transport.queues?.ackMany,
+    "queues.outcome": transport.queues?.outcome,
+    "schedules.run": transport.schedules?.run,
   };
-  return new Proxy({}, { get });
+  const missing = Object.entries(calls).filter(([, call]) => typeof call !== "function");
+  if (missing.length === 0) return;
+  const names = missing.map(([name]) => name).join(", ");
+  throw invalidOption(`the transport lacks ${names}; implement every call of the type Transport`);
 }

@@ -18,7 +18,6 @@ import type {
   DecideRequest,
   ExpectedParticipant,
   Transactions,
-  TxnResult,
   TxnState,
 } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
@@ -90,7 +89,7 @@ export function participantsOf({ leases, others }: StoreParticipants): readonly 
 }
 
 export function expectedOf({ info, confirmedChanges }: HeldLease): ExpectedParticipant {
-  // A grant has the key as it was asked for, and servers of 0.3.0 do not fold a participant.
+  // A grant has the key as it was asked for, which need not be how the store has it.
   const key = normalizeKey(info.key, !info.folded);
   const leaseId = confirmedChanges === 0 ? info.leaseId : undefined;
   return { namespace: info.namespace, key, changes: confirmedChanges, leaseId };
@@ -107,8 +106,6 @@ export interface DecideOptions {
   readonly msMax: number;
   /** Nothing else can decide the transaction, so a request that was never sent leaves no doubt. */
   readonly isOnlyRequest?: boolean;
-  /** Reads the response. Default: it must be an outcome, or the request is sent again. */
-  readonly stateOf?: (result: TxnResult) => TxnState;
 }
 
 /**
@@ -127,8 +124,9 @@ export async function decideWithRetries(decision: DecideOptions): Promise<TxnSta
   const attempt = async (): Promise<TxnState> => {
     const timeoutMs = Math.max(1, endMs - clock.monotonicMs());
     try {
-      const result = await transactions.decide(request, { ...call, timeoutMs });
-      return decision.stateOf?.(result) ?? requireOutcome(result.state);
+      const { state } = await transactions.decide(request, { ...call, timeoutMs });
+      // With a decider, "pending" is an answer: the transaction is prepared.
+      return request.decider === undefined ? requireOutcome(state) : state;
     } catch (error) {
       const stated = statedOutcome(error);
       if (stated === undefined) throw error;

@@ -6,7 +6,7 @@ import type { MessageAddress } from "../../api/queues.ts";
 import type { ExpectedParticipant } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
-import { anySignal, callOptions, transportOptions, ttlMsDefault } from "../calls/call-options.ts";
+import { anySignal, callOptions, ttlMsDefault } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import { withoutRestartWait } from "../calls/holder-calls.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../leases/lease-keeper.ts";
@@ -98,8 +98,6 @@ export class TransactionMessages {
   readonly #staged: ExpectedParticipant[] = [];
   /** Named in a distributed decision, so that the leader knows to wait for this island. */
   #firstEnqueued: EnqueuedInTransaction | undefined;
-  /** A server refused to bind the transaction to a delivery. */
-  #isUnbound = false;
 
   constructor(client: QueueCalls, context: MessagesContext) {
     this.#client = client;
@@ -240,9 +238,9 @@ export class TransactionMessages {
     const nowMs = this.#client.options.clock.monotonicMs();
     for (const message of this.#held) {
       await message.extender?.stop();
-      // The commit checks the lease itself only if the delivery is bound.
+      // The commit checks the lease itself, so only one that may end before it is extended.
       const isFresh = nowMs - message.hold.sentAt < message.visibilityMs * staleFraction;
-      if (isFresh && !this.#isUnbound) continue;
+      if (isFresh) continue;
       await message.extendNow({ byMs: message.visibilityMs });
     }
   }
@@ -297,7 +295,7 @@ export class TransactionMessages {
   }
 
   async #admit(operation: string, options: CallOptions): Promise<void> {
-    await this.#context.admit?.(transportOptions(this.#client, options));
+    await this.#context.admit?.(this.#client.transportOptions(options));
     if (this.#isOver) throw transactionOverError(this.#context.txnId, operation);
   }
 
@@ -322,7 +320,9 @@ export class TransactionMessages {
     this.#dequeues.add(taking);
     let message: M | null;
     try {
-      message = await this.#dequeueBound({ ...o, owner: o.owner ?? owner, ...joining }, dequeue);
+      // With `txnBound` the commit fails if the message's lease was lost
+      // (docs/decisions/0011-a-message-and-its-transaction.md).
+      message = await dequeue({ ...o, owner: o.owner ?? owner, ...joining, txnBound: true });
     } catch (cause) {
       if (signal.aborted || !hadNoEffect(cause)) {
         this.#unconfirmed = { queue, cause };
@@ -355,30 +355,6 @@ export class TransactionMessages {
   }
 
   /**
-   * Dequeues with `txnBound`, so that the commit fails if the message's lease was lost
-   * (docs/decisions/0011-a-message-and-its-transaction.md). A server without this extension refuses
-   * the request before it takes anything, so it is safe to ask again without.
-   */
-  async #dequeueBound<T>(
-    options: TxnDequeueOptions,
-    dequeue: (options: TxnDequeueOptions) => Promise<T>,
-  ): Promise<T> {
-    if (this.#isUnbound) return dequeue(options);
-    try {
-      return await dequeue({ ...options, txnBound: true });
-    } catch (error) {
-      if (!(error instanceof LockdApiError) || error.code !== "invalid_body") throw error;
-      const taken = await dequeue(options);
-      this.#isUnbound = true;
-      this.#client.warnOnce("client.transaction.unbound", {
-        txn_id: this.#context.txnId,
-        detail: "the server does not know txn_bound; a commit may stand without its message",
-      });
-      return taken;
-    }
-  }
-
-  /**
    * Enqueued messages have no lease whose renewal would keep the transaction open, so its deadline
    * is postponed here. Otherwise it would be rolled back while the body still runs.
    */
@@ -406,7 +382,7 @@ export class TransactionMessages {
     const sentAt = options.clock.monotonicMs();
     const expiresAtUnix = Math.ceil((options.clock.wallMs() + ttlMs) / 1_000);
     const timeoutMs = Math.min(limitMs, options.keepAliveTimeoutMs);
-    const call = { ...transportOptions(this.#client, { timeoutMs }), leaseLeftMs };
+    const call = { ...this.#client.transportOptions({ timeoutMs }), leaseLeftMs };
     const where = { txnLocal: admit === undefined, clusterId: this.#context.clusterId() };
     const request = { txnId, state: "pending", expiresAtUnix, ...where };
     const { state } = await lockd.transactions.decide(request, call).catch((error: unknown) => {

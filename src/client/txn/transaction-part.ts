@@ -15,7 +15,7 @@ import type { TransportCall } from "../../api/transport-call.ts";
 import { checkOptions } from "../arguments/argument-checks.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { withoutNulls } from "../arguments/copies.ts";
-import { anySignal, callOptions, transportOptions } from "../calls/call-options.ts";
+import { anySignal, callOptions } from "../calls/call-options.ts";
 import type { Call, CallOptions } from "../calls/call-types.ts";
 import { leftUntilAbort } from "../calls/holder-calls.ts";
 import { sentMessagesOf } from "../calls/sent-messages.ts";
@@ -139,7 +139,7 @@ export class TransactionPart implements TransactionCalls {
   async findOthers(limits: Pick<TransportCall, "leaseLeftMs" | "timeoutMs">): Promise<void> {
     const { txnId, correlationId, distributed } = this.#context;
     const { lockd } = this.client;
-    const call = transportOptions(this.client, { correlationId, ...limits });
+    const call = this.client.transportOptions({ correlationId, ...limits });
     const sent = sentMessagesOf(this.client.options);
     const state = sent.has(txnId)
       ? "pending"
@@ -182,7 +182,7 @@ export class TransactionPart implements TransactionCalls {
       hasOthers: this.hasOthers,
       leases: this.leases,
       others: [
-        ...[...this.#unconfirmed.values()].flatMap(participantsOf),
+        ...[...this.#unconfirmed.values()].map(participantOf),
         ...this.messages.participants(),
       ],
       expected: this.expected,
@@ -299,7 +299,7 @@ export class TransactionPart implements TransactionCalls {
       signal: anySignal(signal, this.#context.signal),
     };
     if (distributed !== undefined) {
-      await this.#admit(transportOptions(this.client, options));
+      await this.#admit(this.client.transportOptions(options));
       this.#assertOpen("acquire");
     }
     const { lease } = await budget.spend(request.waitMs, (waitMs) =>
@@ -354,12 +354,10 @@ export class TransactionPart implements TransactionCalls {
   }
 }
 
-/** The key folded and as it is, because servers of 0.3.0 take a participant verbatim. */
-function participantsOf(request: KeyRequest) {
+/** The key as it is spelled; the store folds it if its namespace does. */
+function participantOf(request: KeyRequest) {
   const namespace = normalizeNamespace(request.namespace, request.namespace);
-  const text = acquiredKey(request);
-  const keys = new Set([normalizeKey(text), normalizeKey(text, true)]);
-  return [...keys].map((key) => ({ namespace, key }));
+  return { namespace, key: normalizeKey(acquiredKey(request), true) };
 }
 
 /** A key of a transaction; only the transaction can release it. */

@@ -6,7 +6,6 @@ import type {
   TxnSummary,
 } from "../../api/transactions.ts";
 import { copyOfTree, withoutNulls } from "../arguments/copies.ts";
-import { transportOptions } from "../calls/call-options.ts";
 import type { Call } from "../calls/call-types.ts";
 import type { ClientBase } from "../calls/client-base.ts";
 import { unknownIfAborted } from "../calls/outcome.ts";
@@ -61,11 +60,11 @@ export function txnCalls(client: ClientBase): TxnApi {
       sent.endHold(decision.txnId);
     }
     const committed = result.state === "commit" && client.shared.sessionsByTxn.get(decision.txnId);
-    for (const { lease } of committed || []) lease.warnOfDroppedAttachments?.();
+    for (const { lease } of committed || []) lease.warnOfDroppedAttachments();
     return result;
   };
   const apply = (state: "commit" | "rollback") => async (request: TxnApplied, options?: Call) =>
-    await transactions().apply(state, requestOf(request), transportOptions(client, options));
+    await transactions().apply(state, requestOf(request), client.transportOptions(options));
   return {
     prepare: decide("pending"),
     commit: decide("commit"),
@@ -73,25 +72,22 @@ export function txnCalls(client: ClientBase): TxnApi {
     applyCommit: apply("commit"),
     applyRollback: apply("rollback"),
     replay: async (txnId, options) =>
-      await transactions().replay({ txnId: checkedId(txnId) }, transportOptions(client, options)),
+      await transactions().replay({ txnId: checkedId(txnId) }, client.transportOptions(options)),
     resolve: async ({ txnId, state, force }, options) =>
       await transactions().resolve(
         { txnId: checkedId(txnId), state, force },
-        transportOptions(client, options),
+        client.transportOptions(options),
       ),
     list: async (request = {}, options) => {
       const { damaged, cursor, ...page } = await transactions().list(
         request,
-        transportOptions(client, options),
+        client.transportOptions(options),
       );
       return { transactions: page.transactions.map(txnInfo), damaged, ...withoutEmpty({ cursor }) };
     },
     explain: async (txnId, options) =>
       txnStory(
-        await transactions().explain(
-          { txnId: checkedId(txnId) },
-          transportOptions(client, options),
-        ),
+        await transactions().explain({ txnId: checkedId(txnId) }, client.transportOptions(options)),
       ),
   };
 }

@@ -216,10 +216,7 @@ export interface TransactionCalls {
     queue: string,
     options?: Call<TransactionDequeue>,
   ): Promise<TransactionStatefulMessage | null>;
-  /**
-   * Sends a message that appears when the transaction commits. Servers that cannot hold it back
-   * until then refuse it.
-   */
+  /** Sends a message that appears when the transaction commits. */
   enqueue(
     queue: string,
     payload: Payload,

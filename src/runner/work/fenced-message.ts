@@ -61,7 +61,7 @@ export class FencedMessage implements FencedLease {
       lockd: { queues },
       options: { clock, random: systemClientRandom, closeTimeoutMs: settleMsMax, logger },
       // Without a timeout, a call to a hung server or disk would never end.
-      carrierCall: (options: Parameters<typeof callOptions>[0]) => ({
+      transportOptions: (options: Parameters<typeof callOptions>[0]) => ({
         timeoutMs: settleMsMax,
         ...callOptions(options),
       }),

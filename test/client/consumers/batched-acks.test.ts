@@ -1,6 +1,6 @@
 /** Workers ack in batches, and by themselves when a batch fails. */
 import { expect, onTestFinished, test } from "vitest";
-import { failure, LockdTransportError } from "../../../src/api/errors.ts";
+import { LockdTransportError } from "../../../src/api/errors.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import { advanceUntil, queueFixture } from "../queue/queue-fixture.ts";
 
@@ -33,14 +33,6 @@ test("more workers than a batch holds share few calls, and get each message once
   await advanceUntil(q, () => q.seen.length === 400);
   expect([q.seen.sort(), q.requests("ack"), q.errors]).toEqual([q.all.sort(), [], []]);
   expect(q.requests("ackMany").length).toBeLessThan(40);
-});
-
-test("a server that does not know batches is asked once", async () => {
-  const q = await backlog(3);
-  q.fail("ackMany", failure("not_found", "no such route"));
-  q.start(1);
-  await advanceUntil(q, () => q.requests("ack").length === 3);
-  expect([q.verbs(), q.errors]).toEqual(["enqueueMany subscribe ackMany ack ack ack", []]);
 });
 
 test("after a lost response the worker goes on, and the lost message comes again", async () => {

@@ -3,7 +3,7 @@ import { describe, expect, it, vi } from "vitest";
 import { type LeaseSession, LockdError, type QueueMessage } from "../../../src/index.ts";
 import { untilAborted } from "../../../src/platform/pause.ts";
 import type { Verb } from "../../support/probed-lockd.ts";
-import { advancing, lostResponse, passive, sessionFixture } from "./session-fixture.ts";
+import { advancing, lostResponse, sessionFixture } from "./session-fixture.ts";
 
 /** The next call of `verb` takes effect, and `stop` aborts while its response is on its way. */
 function abortingAt(verb: Verb, responseMs: number) {
@@ -160,15 +160,5 @@ describe("a session", () => {
     await expect(session.release(signal)).rejects.toBe(signal.reason);
     await expect(session.saveAndRelease(2, signal)).rejects.toBe(signal.reason);
     expect(signal.reason).not.toHaveProperty("outcomeUnknown");
-  });
-
-  it("does not report a late commit as failed because the lookup after it fails", async () => {
-    const { client, lockd, clock } = sessionFixture();
-    const session = await client.acquire("k");
-    await session.save(1);
-    clock.work(29_000);
-    lockd.fail("describe", passive);
-    await expect(session.release()).rejects.toMatchObject({ outcomeUnknown: true });
-    expect(await client.load("k")).toBe(1);
   });
 });

@@ -1,6 +1,6 @@
 /** `modify` on a manual clock: its calls, its function's mistakes, and lost responses. */
 import { describe, expect, expectTypeOf, test } from "vitest";
-import { apiErrorOf, LockdTimeoutError } from "../../../src/api/errors.ts";
+import { LockdTimeoutError } from "../../../src/api/errors.ts";
 import type { Lockd } from "../../../src/api/lockd.ts";
 import { clientOver } from "../../../src/client/client.ts";
 import type { LockdClient } from "../../../src/client/types.ts";
@@ -11,8 +11,6 @@ import { ProbedLockd } from "../../support/probed-lockd.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 import { advancing, lostResponse } from "./session-fixture.ts";
-
-const notFound = apiErrorOf("not_found", "there is no /v1/x/replace here", { status: 404 });
 
 /** `client` is probed, and `other` goes straight to the engine, which `restart` replaces. */
 async function setUp(exclusive = true) {
@@ -141,15 +139,6 @@ describe("calls", () => {
     const { client, engine } = await setUp();
     engine.beginDrain(1_000);
     await expect(count(client)).rejects.toMatchObject({ code: "shutdown_draining" });
-  });
-
-  test("an old server is asked once a minute whether it has been upgraded", async () => {
-    const { client, lockd, clock } = await setUp();
-    lockd.fail("replace", notFound);
-    await countOften(client, 2);
-    await clock.advance(60_000);
-    expect(await count(client)).toBe(3);
-    expect(lockd.verbs).toBe("get replace acquire update release acquire update release replace");
   });
 });
 

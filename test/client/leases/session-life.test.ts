@@ -1,6 +1,5 @@
 import { describe, expect, it } from "vitest";
 import { LeaseLostError, LockdConfigError } from "../../../src/api/errors.ts";
-import type { StatusResult } from "../../../src/api/keys.ts";
 import { withCorrelation } from "../../../src/client/client.ts";
 import {
   keepAliveLease,
@@ -9,8 +8,6 @@ import {
   withLease,
 } from "../../../src/client/free-functions.ts";
 import type { LeaseSession } from "../../../src/client/types.ts";
-import type { ClientClock } from "../../../src/platform/client-ports.ts";
-import { ManualClock } from "../../support/manual-clock.ts";
 import { until } from "../../support/until.ts";
 import { failureOf } from "../transports/http/http-fixture.ts";
 import { leaseRequired, passive, request, sessionFixture } from "./session-fixture.ts";
@@ -136,28 +133,6 @@ describe("keepalive", () => {
     lockd.fail("keepAlive", passive, 10);
     await clock.advance(20_000);
     expect(session.signal.aborted).toBe(false);
-  });
-
-  it("ignores the remaining time of a Go server, whose clock may differ", async () => {
-    const time = new ManualClock();
-    const ahead: ClientClock = {
-      wallMs: () => time.wallMs() + 60_000,
-      monotonicMs: () => time.monotonicMs(),
-      schedule: (delayMs, run) => time.schedule(delayMs, run),
-    };
-    const { client, lockd, clock } = sessionFixture({ clock: ahead });
-    lockd.next("status", async (_probed, through) => {
-      const known = (await through()) as StatusResult;
-      return { ...known, held: false, remainingMs: undefined, fencingToken: 0 };
-    });
-    const session = await client.acquire({ ...request, autoKeepAlive: true });
-    for (let second = 0; second < 60; second += 1) {
-      await time.advance(1_000);
-      await clock.advance(1_000);
-    }
-    expect(session.signal.aborted).toBe(false);
-    // One more than usual: its end looks near.
-    expect(lockd.requests("keepAlive")).toHaveLength(5);
   });
 
   it("a server that is away for a while does not end the lease", async () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from "vitest";
+import { describe, expect, it } from "vitest";
 import { ConflictError, LeaseLostError, SessionClosedError } from "../../../src/api/errors.ts";
 import { lostReleaseRetries } from "../../../src/client/leases/release.ts";
 import { until } from "../../support/until.ts";
@@ -56,18 +56,6 @@ describe("release", () => {
     const error = await failureOf(session.release());
     expect(error).toMatchObject({ name: "LeaseLostError", staged: true });
     expect(lockd.verbs).toBe("acquire update release");
-  });
-
-  it("also when a Go or 0.1.0 server does not say what was lost", async () => {
-    const { client, lockd, clock } = sessionFixture();
-    const release = lockd.release.bind(lockd);
-    lockd.release = async (...requested) => ({ released: (await release(...requested)).released });
-    const session = await client.acquire({ ...request, ttlMs: 2_000 });
-    await session.save(1);
-    await clock.advance(3_000);
-    const error = await failureOf(session.release());
-    expect(error).toMatchObject({ name: "LeaseLostError", staged: true });
-    expect(lockd.verbs).toBe("acquire update release describe");
   });
 
   it("a key whose transaction was rolled back has lost its changes", async () => {
@@ -272,18 +260,6 @@ describe("fused save and release", () => {
     expect(lockd.verbs).toBe("acquire update");
     expect(session.released).toBe(true);
     expect(await client.load("orders/1")).toEqual({ n: 1 });
-  });
-
-  it("releases by itself where the server cannot", async () => {
-    const { client, lockd } = sessionFixture();
-    const session = await client.acquire(request);
-    const update = lockd.update.bind(lockd);
-    vi.spyOn(lockd, "update").mockImplementation((sent, body) =>
-      update({ ...sent, release: undefined }, body),
-    );
-    await session.saveAndRelease({ n: 1 });
-    expect(lockd.verbs).toBe("acquire update release");
-    expect(session.released).toBe(true);
   });
 
   it("stays open after a conflict", async () => {

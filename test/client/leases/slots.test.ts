@@ -1,5 +1,5 @@
 /** At most N at a time, over an engine whose time stands still unless a test moves it. */
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { apiErrorOf } from "../../../src/api/errors.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { until } from "../../support/until.ts";
@@ -7,12 +7,9 @@ import { advancing, lostResponse, sessionFixture } from "./session-fixture.ts";
 
 const request = { key: "Jobs", owner: "me", ttlMs: 600_000, slots: 3 };
 
-const tooOld = apiErrorOf("server_too_old", "no such call");
-
 /** All slots are held by others, each named after its slot. */
-async function full(slots = 3, isOldServer = false) {
+async function full(slots = 3) {
   const fixture = sessionFixture();
-  if (isOldServer) fixture.lockd.fail("awaitSlot", tooOld, 200);
   const take = (at: number) =>
     fixture.client.acquire({ key: `jobs/${at + 1}`, owner: `w${at + 1}`, ttlMs: 600_000 });
   const holders = await Promise.all(Array.from({ length: slots }, (_, at) => take(at)));
@@ -52,9 +49,9 @@ test("holders are named in the order of their slots, whichever status comes firs
   });
 });
 
-describe.each([false, true])("with a server of 0.3.0: %s", (isOld) => {
+describe("callers that wait", () => {
   test.each([1, 3])("a waiter gets slot %i as it ends, with no time passing", async (slot) => {
-    const { client, holders } = await full(3, isOld);
+    const { client, holders } = await full();
     const waiting = client.acquire(request);
     await settled();
     await holders[slot - 1]?.release();
@@ -62,7 +59,7 @@ describe.each([false, true])("with a server of 0.3.0: %s", (isOld) => {
   });
 
   test("who waits for a slot is reported as a waiter of the first", async () => {
-    const { client, lockd, holders } = await full(3, isOld);
+    const { client, lockd, holders } = await full();
     const waiters = async () => (await lockd.status({ key: "jobs/1" })).waiting;
     const waiting = client.acquire(request);
     await until(async () => expect(await waiters()).toMatchObject([{ owner: "me" }]));
@@ -72,7 +69,7 @@ describe.each([false, true])("with a server of 0.3.0: %s", (isOld) => {
   });
 
   test("slots that end together give a waiter one, and leave the others untouched", async () => {
-    const { client, lockd, holders } = await full(3, isOld);
+    const { client, lockd, holders } = await full();
     const waiting = client.acquire(request);
     await settled();
     await Promise.all(holders.map((holder) => holder.release()));
@@ -82,7 +79,7 @@ describe.each([false, true])("with a server of 0.3.0: %s", (isOld) => {
   });
 
   test("callers that give up hold nothing, and the next in line goes on", async () => {
-    const { client, lockd, holders } = await full(3, isOld);
+    const { client, lockd, holders } = await full();
     const leaving = new AbortController();
     const gone = [1, 2].map(() => client.acquire(request, leaving.signal).catch((error) => error));
     const staying = client.acquire({ ...request, owner: "last" });
@@ -96,7 +93,6 @@ describe.each([false, true])("with a server of 0.3.0: %s", (isOld) => {
 
   test("a crowd in one client runs three at a time, in order, with few requests each", async () => {
     const { client, lockd } = sessionFixture();
-    if (isOld) lockd.fail("awaitSlot", tooOld, 200);
     const order: number[] = [];
     const gate = Promise.withResolvers<void>();
     const crowd = Array.from({ length: 100 }, (_, at) =>
@@ -114,9 +110,8 @@ describe.each([false, true])("with a server of 0.3.0: %s", (isOld) => {
   });
 });
 
-test("without a change stream or the right to read, a slot that expires is found", async () => {
-  const { client, lockd, clock, holders } = await full(3, true);
-  vi.spyOn(lockd.observation, "changes").mockRejectedValue(apiErrorOf("not_found", "no such path"));
+test("without the right to read, a slot that expires is found", async () => {
+  const { client, lockd, clock, holders } = await full();
   lockd.fail("status", apiErrorOf("namespace_forbidden", "write only", { status: 403 }), 100);
   await holders[1]?.keepAlive({ ttlMs: 2_000 });
   expect((await advancing(clock, client.acquire(request), 200)).key).toBe("Jobs/2");

@@ -1,12 +1,6 @@
 import { once } from "node:events";
 import { describe, expect, it, vi } from "vitest";
-import {
-  type AcquireRequest,
-  isBusy,
-  LeaseLostError,
-  type Lockd,
-  withLease,
-} from "../../../src/index.ts";
+import { isBusy, LeaseLostError, type Lockd, withLease } from "../../../src/index.ts";
 import { until } from "../../support/until.ts";
 import { advancing, passive, request, sessionFixture } from "./session-fixture.ts";
 
@@ -100,13 +94,6 @@ describe("withLease", () => {
       await clock.advance(1_500);
       expect(signal.aborted).toBe(false);
     });
-  });
-
-  it("takes a test double that has only an acquire for requests", async () => {
-    const { client } = sessionFixture();
-    const double: Pick<Lockd, "acquire"> = { acquire: (r: AcquireRequest) => client.acquire(r) };
-    await withLease(double as Lockd, request, (lease) => lease.save(1));
-    expect(await client.load(request.key)).toBe(1);
   });
 
   it("commits nothing of work that stopped because the lease seemed lost", async () => {

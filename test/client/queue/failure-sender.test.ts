@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { errorPlace } from "../../../src/api/error-lines.ts";
 import { failure } from "../../../src/api/errors.ts";
 import { causeText, lastErrorOf } from "../../../src/api/last-error.ts";
-import { failureSender } from "../../../src/client/queue/failure-sender.ts";
+import { lastErrorFor } from "../../../src/client/queue/failure-sender.ts";
 
 interface Stored {
   readonly message?: string;
@@ -13,8 +13,8 @@ interface Stored {
   readonly stderr?: string;
 }
 
-function stored(...given: Parameters<typeof failureSender>): Promise<Stored> {
-  return failureSender(...given)(async (lastError) => lastError as Stored);
+function stored(...given: Parameters<typeof lastErrorFor>): Stored {
+  return lastErrorFor(...given) as Stored;
 }
 
 const thrown = (error: unknown) => stored({ error, isThrown: true });
@@ -22,18 +22,18 @@ const withStack = (error: Error, stack: string) => Object.assign(error, { stack 
 /** Vitest may load this file with a query. */
 const here = /failure-sender\.test\.ts(\?vitest=\d+)?:\d+$/;
 
-test("an error keeps its stack and the messages below it, and no other field", async () => {
+test("an error keeps its stack and the messages below it, and no other field", () => {
   const attempts = [new Error("refused ::1"), new Error("refused ::2"), new Error("refused ::2")];
   const cause = Object.assign(new AggregateError(attempts), { code: "ECONNREFUSED" });
   const error = Object.assign(new TypeError("fetch failed", { cause }), { token: "secret" });
-  const lastError = await thrown(error);
+  const lastError = thrown(error);
   expect(lastError).toEqual({
     message: "fetch failed",
     causes: ["refused ::1", "refused ::2"],
     stack: expect.stringMatching(/^TypeError: fetch failed\n {4}at /),
   });
   expect(errorPlace(lastError)?.place).toMatch(here);
-  expect(causeText(await thrown(cause))).toBe("refused ::1; refused ::2");
+  expect(causeText(thrown(cause))).toBe("refused ::1; refused ::2");
 });
 
 const cycle: Error = new Error("a", { cause: new Error("b") });
@@ -66,24 +66,24 @@ test.each<[string, unknown, string]>([
   ["a revoked proxy as a cause", new Error("a", { cause: revoked.proxy }), "a"],
   ["an endless chain", new Error("a", { cause: endless() }), "a"],
   ["a huge list", { message: "a", errors: Object.assign(["b"], { length: 2 ** 32 - 1 }) }, "a: b"],
-])("%s is stored", async (_what, error, text) => {
-  const lastError = await thrown(error);
+])("%s is stored", (_what, error, text) => {
+  const lastError = thrown(error);
   expect(causeText(lastError)).toBe(text);
   expect(JSON.stringify(lastError)).not.toContain("secret");
 });
 
-test("the value of a nack stays as it is, unless it is an error", async () => {
+test("the value of a nack stays as it is, unless it is an error", () => {
   const error = { message: "redis://a:b@c", cause: { message: "x" }, stack: 1 };
-  expect(await stored({ error })).toEqual(error);
-  expect(await stored({ error: undefined })).toBeUndefined();
-  expect(await stored({ error: runInNewContext("Error('a')") })).toHaveProperty("stack");
-  const ours = await stored({ error: failure("cas_mismatch", "no") });
+  expect(stored({ error })).toEqual(error);
+  expect(stored({ error: undefined })).toBeUndefined();
+  expect(stored({ error: runInNewContext("Error('a')") })).toHaveProperty("stack");
+  const ours = stored({ error: failure("cas_mismatch", "no") });
   expect(ours).toMatchObject({ code: "cas_mismatch", stack: expect.any(String) });
 });
 
 describe("the place", () => {
   const start = withStack(new Error(), "Error\n    at main (/srv/worker.js:9:1)");
-  const placeOf = async (error: unknown) => errorPlace(await stored({ error, start }));
+  const placeOf = async (error: unknown) => errorPlace(stored({ error, start }));
   const frameless = (options?: ErrorOptions) => withStack(new Error("a", options), "Error: a");
 
   test("is that of a cause, if only that has one", async () => {
@@ -100,7 +100,7 @@ describe("the place", () => {
       place: "/srv/worker.js:9",
       isConsumerStart: true,
     });
-    expect((await stored({ error: new Error("a"), start })).stack).not.toContain("worker.js");
+    expect(stored({ error: new Error("a"), start }).stack).not.toContain("worker.js");
   });
 
   test("is not taken from a stack that the message quotes", async () => {
@@ -110,17 +110,17 @@ describe("the place", () => {
 });
 
 describe("passwords", () => {
-  test("a message that the program has redacted does not come back in the stack", async () => {
+  test("a message that the program has redacted does not come back in the stack", () => {
     const error = withStack(
       new Error("token ***"),
       "Error: token hunter2\n    at f (/srv/a.js:1:2)",
     );
-    expect((await thrown(error)).stack).toBe("Error: token ***\n    at f (/srv/a.js:1:2)");
+    expect(thrown(error).stack).toBe("Error: token ***\n    at f (/srv/a.js:1:2)");
   });
 
-  test("a port before a mail address is none", async () => {
+  test("a port before a mail address is none", () => {
     const text = "['http://a:80','bob@x.org']";
-    expect((await thrown(new Error(text))).message).toBe(text);
+    expect(thrown(new Error(text)).message).toBe(text);
   });
 
   test.each([
@@ -129,32 +129,32 @@ describe("passwords", () => {
     "amqp://app:a@b,c/hunter2@mq",
     "jdbc:mysql://db/shop?user=app&password=hunter2",
     '{"a":"http://a:80/","b":"https://app:hunter2@b"}',
-  ])("of %s are masked everywhere", async (url) => {
+  ])("of %s are masked everywhere", (url) => {
     const error = new Error(`no ${url}`, { cause: new Error(`bad ${url}`) });
-    const lastError = await stored({ error, stderr: url });
+    const lastError = stored({ error, stderr: url });
     expect(JSON.stringify(lastError)).not.toContain("hunter2");
     for (const field of ["message", "causes", "stack", "stderr"] as const) {
       expect(String(lastError[field])).toContain("***");
     }
   });
 
-  test("are masked before a text is cut", async () => {
+  test("are masked before a text is cut", () => {
     const url = `https://app:${"hunter2".repeat(1_000)}@host`;
-    const lastError = await stored({ error: new Error(url, { cause: url }), stderr: url });
+    const lastError = stored({ error: new Error(url, { cause: url }), stderr: url });
     expect(JSON.stringify(lastError)).not.toContain("hunter2");
   });
 
-  test("a message without one stays as it is", async () => {
+  test("a message without one stays as it is", () => {
     const message = "to:bo@x.org http://a:8080/u/bo@x.org http://[::1]:1/@a ssh://git@host";
-    expect(await thrown(message)).toEqual({ message });
+    expect(thrown(message)).toEqual({ message });
   });
 
   test.each(["://a:", "a:", "://", "postgres://a:", " password='", "\n ", ":1"])(
     "a text of %j is too long for quadratic work",
-    async (part) => {
+    (part) => {
       const text = part.repeat(100_000);
       const error = withStack(new Error(text, { cause: text }), `Error: a${text}`);
-      expect(await thrown(error)).toHaveProperty("stack");
+      expect(thrown(error)).toHaveProperty("stack");
     },
   );
 });
@@ -162,10 +162,10 @@ describe("passwords", () => {
 describe("at the size limit", () => {
   test.each([10, 15_000, 16_000, 16_300, 16_370, 16_371, 100_000])(
     "the details do not shorten a message of %i bytes",
-    async (length) => {
+    (length) => {
       const message = "m".repeat(length);
       const errors = Array.from({ length: 50 }, (_, at) => new Error(`${at}${"\0".repeat(999)}`));
-      const lastError = await thrown(new AggregateError(errors, message));
+      const lastError = thrown(new AggregateError(errors, message));
       expect(lastError).toMatchObject(lastErrorOf({ message }) as object);
       // A server stores it as it is.
       expect(lastErrorOf(lastError)).toBe(lastError);
@@ -174,33 +174,19 @@ describe("at the size limit", () => {
 
   test.each(["🤖", "\0", "x"])("stderr of %j keeps its end, in whole characters", async (unit) => {
     const error = { detail: "exit status 1" };
-    const lastError = await stored({ error, stderr: `${unit.repeat(30_000)}end` });
+    const lastError = stored({ error, stderr: `${unit.repeat(30_000)}end` });
     expect(lastError).toMatchObject(error);
     expect(lastError.stderr).toMatch(new RegExp(`^${unit}{2000,4093}end$`, "u"));
     expect(lastErrorOf(lastError)).toBe(lastError);
   });
 });
 
-test("a nack that is refused for lack of space is made again without the details", async () => {
-  const sent: unknown[] = [];
-  const send = failureSender({ error: new Error("no") });
-  const refused = (code: "store_full" | "not_found") =>
-    send(async (lastError) => {
-      sent.push(lastError);
-      throw failure(code, "refused");
-    });
-  await expect(refused("store_full")).rejects.toMatchObject({ code: "store_full" });
-  await expect(refused("not_found")).rejects.toMatchObject({ code: "not_found" });
-  const full = { message: "no", stack: expect.any(String) };
-  expect(sent).toEqual([full, { message: "no" }, full]);
-});
-
-test("a cause is kept although a long stack or statement pushes it out", async () => {
+test("a cause is kept although a long stack or statement pushes it out", () => {
   const stderr = `java.lang.StackOverflowError\n${"\tat Bill.sum(Bill.java:3)\n".repeat(1_024)}`;
-  const crash = await stored({ error: { detail: "exit status 1" }, stderr });
+  const crash = stored({ error: { detail: "exit status 1" }, stderr });
   expect(causeText(crash)).toBe("exit status 1: java.lang.StackOverflowError");
   const query = new Error(`insert into "a" values ${"($1), ".repeat(9_000)} - deadlock detected`);
-  expect(causeText(await thrown(query))).toBe("deadlock detected");
+  expect(causeText(thrown(query))).toBe("deadlock detected");
   const wrapped = new Error("no bill", { cause: query });
-  expect(causeText(await thrown(wrapped))).toBe("no bill: deadlock detected");
+  expect(causeText(thrown(wrapped))).toBe("no bill: deadlock detected");
 });

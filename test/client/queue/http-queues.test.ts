@@ -128,20 +128,6 @@ describe("enqueue", () => {
 
   const response = { namespace: "default", queue: "q", message_id: "m", correlation_id: "c" };
 
-  test("an enqueue in a transaction fails unless the server confirms it", async () => {
-    const one = await serve([ok(response)]);
-    const request = { queue: "q", txnId: "t" };
-    const error = await failureOf(httpLockdAt(one.url).queues.enqueue(request, Buffer.from("x")));
-    expect(error).toBeInstanceOf(LockdProtocolError);
-  });
-
-  test("a unique key goes out in a form that an old server refuses", async () => {
-    const one = await serve([failed(400, "invalid_content_type")]);
-    const sent = httpLockdAt(one.url).queues.enqueue({ queue: "q", unique: "k" }, Buffer.from("x"));
-    expect(await failureOf(sent)).toMatchObject({ code: "server_too_old" });
-    expect(one.requests[0]?.headers["content-type"]).not.toMatch(/^multipart/);
-  });
-
   test.each([undefined, false, true])(
     "under the client's own dedupe key, only a unique key makes a duplicate: replaced %s",
     async (replaced) => {
@@ -163,32 +149,16 @@ describe("enqueue", () => {
     expect(one.requests).toHaveLength(1);
   });
 
-  test("with a key it is retried, after one check that the server deduplicates", async () => {
-    const one = await serve((request, index) => {
-      if (request.path === "/v1/x/queue/list") return ok({ queues: [] });
-      return index === 0 || index === 3 ? cut : ok({ ...response, duplicate: true });
-    });
+  test("with a key it is retried", async () => {
+    const duplicate = ok({ ...response, duplicate: true });
+    const one = await serve([cut, duplicate, cut, duplicate]);
     const { queues } = httpLockdAt(one.url);
     const again = await queues.enqueue({ queue: "q" }, Buffer.from("x"), { repeatKey: "k1" });
     // What it found was its own first attempt.
     expect(again.duplicate).toBe(false);
     await queues.enqueue({ queue: "q" }, Buffer.from("x"), { repeatKey: "k2" });
     const keys = one.requests.map(({ body }) => /"dedupe_key":"(k\d)"/.exec(body.toString())?.[1]);
-    expect(keys).toEqual(["k1", undefined, "k1", "k2", "k2"]);
-  });
-
-  test("a Go server gets no retry, and no keys from then on", async () => {
-    const one = await serve((request, index) => {
-      if (request.path === "/v1/x/queue/list") return failed(404, "not_found");
-      return index === 0 ? cut : ok(response);
-    });
-    const { queues } = httpLockdAt(one.url);
-    const call = { repeatKey: "k" };
-    await failureOf(queues.enqueue({ queue: "q" }, Buffer.from("x"), call));
-    const later = await queues.enqueue({ queue: "q" }, Buffer.from("x"), call);
-    expect(later).toMatchObject({ duplicate: false, maxAttempts: 0 });
-    expect(one.requests).toHaveLength(3);
-    expect(one.requests[2]?.body.toString()).not.toContain("dedupe_key");
+    expect(keys).toEqual(["k1", "k1", "k2", "k2"]);
   });
 
   test("a passive node: the next one gets a body that can be sent again", async () => {

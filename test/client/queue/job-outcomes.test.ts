@@ -1,6 +1,6 @@
 /** Results of handlers, and waiting for jobs, through the library. */
 import { expect, test } from "vitest";
-import { failure, LockdTransportError } from "../../../src/api/errors.ts";
+import { LockdTransportError } from "../../../src/api/errors.ts";
 import { startConsumers } from "../../../src/client/consumers/consumer-group.ts";
 import type { Message } from "../../../src/client/queue/message.ts";
 import { databaseFixture } from "../../features/sql/client/fixture.ts";
@@ -141,17 +141,6 @@ test("wait ends at a cancel, its timeout, its signal, and when the client closes
   expect(await client.queues.show("q", id, { finished: true })).toMatchObject({ state: "ready" });
   await client.close();
   expect(await Promise.all(waits)).toEqual(["job_cancelled", "timeout", "own", "invalid_option"]);
-});
-
-test("a server before 0.4.0 gets an ack without its result", async () => {
-  const { client, put, fail, results, warnings } = await keeping();
-  const id = await put();
-  fail("ack", failure("server_too_old", "no results"));
-  await (await client.dequeue("q", { owner: "w" }))?.ack({ result: 1 });
-  expect([await results([id]), warnings.length]).toEqual([[undefined], 1]);
-  for (const wrong of [-1, Number.NaN, "24h"]) {
-    await expect(client.queues.setKeep("q", wrong as number)).rejects.toThrow("keepMs");
-  }
 });
 
 test("a consumer with a database commits the result with its SQL", async () => {

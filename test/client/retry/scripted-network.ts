@@ -137,7 +137,7 @@ export class ScriptedNetwork {
     if (kind !== "cut-empty") handler.onResponseData(controller, Buffer.from(body));
     if (startsStream) await this.#delay(reply);
     if (kind.startsWith("cut")) fail("ECONNRESET");
-    else handler.onResponseEnd(controller, {});
+    else handler.onResponseEnd(controller);
   }
 
   #responseOf(name: string, reply: Reply) {

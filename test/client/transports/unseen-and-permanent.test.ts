@@ -1,12 +1,10 @@
 /** Rates with prefetch through a server, and the nack's newer intents at an older one. */
 import { describe, expect, onTestFinished, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
-import type { ConsumerFailure } from "../../../src/client/consumers/consumer-types.ts";
-import { createClient, PermanentError, startConsumers } from "../../../src/index.ts";
+import { createClient } from "../../../src/index.ts";
 import { patient } from "../../conformance/lockd-suite.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { startRealServer } from "../../support/real-server.ts";
-import { until } from "../../support/until.ts";
 
 async function served(wire: "first" | "never") {
   const clock = new ManualClock();
@@ -47,34 +45,5 @@ describe.each(["first", "never"] as const)("with wire %s", (wire) => {
     for (let turn = 0; turn < 5; turn += 1) await clock.advance(1_100);
     expect(await counts()).toMatchObject({ ready: 2 });
     await stream.return?.();
-  });
-
-  test("an older server gets a deferral for an unseen message", async () => {
-    const { client, counts, downgrade } = await served(wire);
-    downgrade();
-    for await (const message of client.subscribe("q", { owner: "w", prefetch: 4 })) {
-      await until(async () => (await counts())?.inFlight === 4);
-      await message.ack();
-      break;
-    }
-    await until(async () => (await counts())?.ready === 3);
-    expect(await client.dequeue("q", { owner: "w" })).toMatchObject({ attempts: 2 });
-  });
-
-  test("an older server counts a permanent failure, and onError hears of that", async () => {
-    const { client, downgrade } = await served(wire);
-    downgrade();
-    const events: ConsumerFailure[] = [];
-    const handler = () => Promise.reject(new PermanentError("550"));
-    await using _group = startConsumers(client, [
-      { queue: "q", handler, onError: (event) => void events.push(event) },
-    ]);
-    await until(() => events.length === 4);
-    expect(events[0]?.error).toMatchObject({ code: "server_too_old" });
-    expect(await client.queues.show("q", events[0]?.message?.messageId ?? "")).toMatchObject({
-      state: "delayed",
-      failureAttempts: 1,
-      lastError: { message: "550" },
-    });
   });
 });

@@ -145,14 +145,6 @@ test("withLease decides nothing under an id that the caller has named", async ()
   expect([await sent(), warnings]).toEqual([1, []]);
 });
 
-test("withLease releases its key and warns if the server refuses decide", async () => {
-  const { client, lockd, warnings } = fixture();
-  lockd.fail("release", apiErrorOf("invalid_body", "unknown field", { status: 400 }));
-  await client.withLease("k", ({ txnId }) => client.enqueue("out", "x", { txnId }));
-  expect(lockd.requests("release").map(({ decide }) => decide)).toEqual([true, undefined]);
-  expect(warnings).toEqual([expect.stringContaining("the messages stay staged")]);
-});
-
 test("a worker commits its follow-up with an ack of its own", async () => {
   const { client, lockd, clock, sent, warnings } = fixture();
   const batches = vi.spyOn(lockd.queues, "ackMany");

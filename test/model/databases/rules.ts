@@ -27,7 +27,6 @@ export const rules = {
   synchronousCommit: rule("oneStore", "the deciding commit is durable when anybody sees it"),
   idleTimeout: rule("oneStore", "the database ends a transaction whose program is silent"),
   allStoresConfirm: rule("oneStore", "COMMIT is sent only after every store has confirmed"),
-  deciderRepeated: rule("oneStore", "only a response that repeats the decider confirms"),
   leasesChecked: rule("oneStore", "a prepare fails if a key or delivery was lost"),
   unchangedKeysHeld: rule("oneStore", "a prepared transaction holds its unchanged keys too"),
   onlyDeciderEnds: rule("oneStore", "no deadline and no other caller ends a prepared transaction"),

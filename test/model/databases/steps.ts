@@ -131,9 +131,6 @@ function prepareSteps(state: State, one: Participant, holds: Holds, offer: Offer
   if (state.wasPrepareSent) offer("a prepare arrives", (it) => prepare(it, holds));
   if (state.program !== "preparing" || one.isConfirmed) return;
   offer("it responds to the prepare", (it) => (it.isConfirmed = prepare(it, holds)));
-  if (one.kind === "store" && one.phase === "open" && !holds("deciderRepeated")) {
-    offer("an older server ignores the decider", (it) => (it.isConfirmed = true));
-  }
 }
 
 function storeSteps({ phase, isExpired }: Participant, holds: Holds, offer: OfferAt): void {

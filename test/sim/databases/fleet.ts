@@ -112,9 +112,6 @@ export class Fleet {
         scheduler.after(forMs / 2, () => node.process.up || node.restart());
         return `${node.name} is down for ${forMs / 2} ms`;
       }
-      case "server-older":
-        stores[store].olderUntilMs = scheduler.now + forMs / 2;
-        return `${store} has older servers for ${forMs / 2} ms`;
       case "database-crashed":
         databases[name].crash();
         scheduler.after(forMs, () => databases[name].restart());

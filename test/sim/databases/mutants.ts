@@ -134,10 +134,6 @@ export const databaseMutants: Readonly<Record<Rule | BeyondModel, DatabaseMutant
   synchronousCommit: { neglect: { decider: "durable" }, plan: crashAfter("commit") },
   idleTimeout: { neglect: { decider: "idleLimit" }, plan: frozenAfter("decide pending") },
   allStoresConfirm: { patches: unconfirmed(ofStore), plan: frozenAfter("write rows") },
-  deciderRepeated: {
-    patches: [[participants, "result.decider === decider", "true"]],
-    plan: plan(["write rows", "decide pending"], ["server-older", "program-frozen"]),
-  },
   leasesChecked: {
     patches: [[applier, "!== txnId) throw lost(one);", "!== txnId) return [];"]],
     plan: frozenAfter("write rows"),

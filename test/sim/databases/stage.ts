@@ -77,8 +77,6 @@ export type DatabaseName = DeciderName | FurtherName;
 export interface ServedStore {
   readonly truth: StoreTruth;
   readonly nodes: readonly SimNode[];
-  /** Until this time, servers of a release that knows nothing of databases respond. */
-  olderUntilMs: number;
 }
 
 export class SimDatabase extends MemoryDatabase {
@@ -168,7 +166,7 @@ export class Stage {
           rng: rng.fork(name),
         });
       });
-      return { truth, nodes, olderUntilMs: 0 };
+      return { truth, nodes };
     });
     const schedule = (delayMs: number, run: () => void) => {
       const event = scheduler.after(delayMs, run);
@@ -205,7 +203,6 @@ export class Stage {
     this.isHealed = true;
     this.troubles.stop();
     this.#healed.resolve();
-    for (const store of Object.values(this.stores)) store.olderUntilMs = 0;
     for (const database of Object.values(this.databases)) database.restart();
   }
 }

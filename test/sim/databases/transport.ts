@@ -4,7 +4,6 @@
  */
 import { LockdTransportError } from "../../../src/api/errors.ts";
 import type { Lockd, LockdCall } from "../../../src/api/lockd.ts";
-import type { TxnListResult } from "../../../src/api/transactions.ts";
 import { asUnknown } from "../../../src/client/calls/outcome.ts";
 import { untilAborted } from "../../../src/platform/pause.ts";
 import type { SimNode } from "../node.ts";
@@ -112,15 +111,11 @@ function timeoutMsOf({ request, call }: Sending): number {
 }
 
 async function perform(sending: Sending, node: SimNode, signal: AbortSignal): Promise<Reply> {
-  const { stage, store, caller, part, name, body } = sending;
-  const isOlder = stage.scheduler.now < stage.stores[store].olderUntilMs;
-  const request = isOlder ? { ...sending.request, decider: undefined } : sending.request;
+  const { stage, caller, part, name, request, body } = sending;
   const target = part === undefined ? node.lockd : node.lockd[part];
-  const server = isOlder ? `older ${node.name}` : node.name;
-  const text = `${caller.name} at ${server}: ${name}${summary(request)}`;
+  const text = `${caller.name} at ${node.name}: ${name}${summary(request)}`;
   try {
-    let value = await Reflect.get(target, name).call(target, request, ...body, { signal });
-    if (isOlder && name === "list") value = withoutPrepared(value);
+    const value = await Reflect.get(target, name).call(target, request, ...body, { signal });
     const listed = value.transactions?.map(summary).join(",");
     stage.note(`${text} ->${listed ?? summary(value[0] ?? value)}`);
     return { kind: "result", value };
@@ -130,11 +125,6 @@ async function perform(sending: Sending, node: SimNode, signal: AbortSignal): Pr
     // The caller has gone, and its own error is not the server's to send.
     return signal.aborted ? { kind: "lost" } : { kind: "error", error };
   }
-}
-
-/** An older server cannot read a prepared transaction. */
-function withoutPrepared(page: TxnListResult): TxnListResult {
-  return { ...page, transactions: page.transactions.filter(({ decider }) => !decider) };
 }
 
 function summary(fields: object): string {

@@ -19,7 +19,6 @@ const betweenSteps = [
   "program-frozen",
   "program-clock-set",
   "server-crashed",
-  "server-older",
   "database-crashed",
   "database-frozen",
   "pool-misled",

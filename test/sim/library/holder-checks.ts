@@ -63,7 +63,7 @@ export function checkHolder(oracle: Oracle, holder: Holder): void {
   if (holder.isReleasedUnasked) {
     oracle.violate("own release", name, "the library released its lease during the work");
   }
-  if (holder.isToldOfDrain && !(stage.plan.hasOlderServers && program.isDrainAware)) {
+  if (holder.isToldOfDrain && !(stage.plan.announcesDrain && program.isDrainAware)) {
     oracle.violate("quiet drain", name, "a drain aborted its signal, although the lease survives");
   }
   if (holder.isLossKnown && holder.isToldOfDrain) oracle.count("losses after a drain");

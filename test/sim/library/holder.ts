@@ -148,8 +148,8 @@ export class Holder {
   /** As `#work`, for a function whose return makes the library commit. */
   async handle(signal: AbortSignal, steps: readonly Step[]): Promise<boolean> {
     const isFinished = await this.#work(signal, steps);
-    // The signal of an older server's drain does not keep the library from committing.
-    const isAnnounced = this.stage.plan.hasOlderServers && this.program.isDrainAware;
+    // The signal of an announced drain does not keep the library from committing.
+    const isAnnounced = this.stage.plan.announcesDrain && this.program.isDrainAware;
     this.mayCommitUnfinished ||= !isFinished && isAnnounced && this.isToldOfDrain;
     return isFinished;
   }

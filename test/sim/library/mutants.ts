@@ -99,7 +99,7 @@ const holderMutants: readonly LibraryMutant[] = [
   {
     name: "a drain releases a holder's lease",
     property: "own release",
-    needs: (plan) => holdsKeys(plan) && plan.hasOlderServers,
+    needs: (plan) => holdsKeys(plan) && plan.announcesDrain,
     patches: [
       [
         session,

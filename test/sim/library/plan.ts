@@ -74,8 +74,8 @@ export interface Plan {
   readonly focus: readonly string[];
   /** The store fails over to a replica that lacks its newest writes. */
   readonly losesWrites: boolean;
-  /** They announce their drain, although leases survive it. */
-  readonly hasOlderServers: boolean;
+  /** The servers announce their drain, as one on `mem://` does. */
+  readonly announcesDrain: boolean;
   /** Nothing happens but planned restarts, one at a time, so no holder may lose its work. */
   readonly hasOnlyRestarts: boolean;
   /** Holders also read without a lease. That fails in a restart, and their clean-up follows it. */
@@ -88,7 +88,7 @@ export const calmPlan: Plan = {
   troubles: [],
   focus: [],
   losesWrites: false,
-  hasOlderServers: false,
+  announcesDrain: false,
   hasOnlyRestarts: false,
   hasPlainReads: false,
 };
@@ -101,7 +101,7 @@ export function drawPlan(rng: Rng): Plan {
   const reading = { ...ofHolders, hasPlainReads: true, focus: [...ofHolders.focus, "get"] };
   if (rng.chance(0.7)) return reading;
   const restarts = { troubles: ["server drained"], hasOnlyRestarts: true } as const;
-  return { ...reading, ...restarts, damping: 0, hasOlderServers: false };
+  return { ...reading, ...restarts, damping: 0, announcesDrain: false };
 }
 
 /** Holders meet the same troubles, and more of those that might end their leases for them. */
@@ -116,7 +116,7 @@ function drawHolderPlan(rng: Rng, usual: Plan): Plan {
     damping: usual.damping,
     troubles: rng.chance(0.5) ? own : [...own, ...usual.troubles],
     // Only their drain could hide an eviction.
-    hasOlderServers: own.includes("evicted") || usual.hasOlderServers,
+    announcesDrain: own.includes("evicted") || usual.announcesDrain,
   };
 }
 
@@ -138,7 +138,7 @@ function drawCallPlan(rng: Rng): Plan {
     ],
     focus: [rng.pick(steps), rng.pick(steps)],
     losesWrites: workload === "keys" && rng.chance(0.25),
-    hasOlderServers: rng.chance(0.5),
+    announcesDrain: rng.chance(0.5),
     hasOnlyRestarts: false,
     hasPlainReads: false,
   };

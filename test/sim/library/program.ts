@@ -40,9 +40,9 @@ export class Program extends SimProgram {
     super(stage.scheduler, rng.chance(0.3) ? rng.between(-20_000, 20_000) : 0);
     this.name = name;
     this.rng = rng;
-    const { hasOlderServers, troubles } = stage.plan;
+    const { announcesDrain, troubles } = stage.plan;
     this.isDrainAware = !(
-      hasOlderServers &&
+      announcesDrain &&
       troubles.includes("server drained") &&
       rng.chance(0.25)
     );

@@ -66,8 +66,7 @@ export class ServerLife {
       // Most holders would be done before the end of a drain.
       drainGraceMs: rng.pick(plan.hasPlainReads ? [0, 0, 0, 0, 1_000] : drainGracesMs),
       shutdownTimeoutMs,
-      // An older server announces its drain, as if its leases ended with it.
-      keepsLeases: !plan.hasOlderServers,
+      keepsLeases: !plan.announcesDrain,
     };
     this.#stage.note(`${node.name} drains for up to ${options.drainGraceMs} ms`);
     // The end of the process cuts the connections that are left.

@@ -85,7 +85,7 @@ export class Sockets {
         const headers = { "content-length": `${refusal.length}` };
         handler.onResponseStart(controller, refusal === "" ? 200 : 503, headers);
         if (refusal !== "") handler.onResponseData(controller, Buffer.from(refusal));
-        handler.onResponseEnd(controller, {});
+        handler.onResponseEnd(controller);
       });
       connection.close();
     });

@@ -74,7 +74,7 @@ function dispatcherOf({ scheduler }: Stage, link: Link): RequestDispatcher {
       idleConnections += 1;
       const status = path.startsWith("/readyz") ? 200 : 204;
       handler.onResponseStart(controller, status, { "content-length": "0" });
-      handler.onResponseEnd(controller, {});
+      handler.onResponseEnd(controller);
     });
     const abort = (): void => {
       response.cancelled = true;

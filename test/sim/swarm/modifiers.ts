@@ -5,7 +5,6 @@
 import { apiErrorOf, LockdError, LockdTransportError } from "../../../src/api/errors.ts";
 import type { LockdCall } from "../../../src/api/lockd.ts";
 import { clientOver } from "../../../src/client/client.ts";
-import { withAllCalls } from "../../../src/client/transports/own-transport.ts";
 import type { LockdClient } from "../../../src/client/types.ts";
 import { absentRecord, type KeyRecord, recordName } from "../../../src/engine/keys/key-record.ts";
 import { decodeRecord } from "../../../src/engine/keys/record-codec.ts";
@@ -122,7 +121,8 @@ export class Modifiers implements Actor {
       "replace",
     ];
     const methods = verbs.map((verb) => [verb, (...args: object[]) => this.#send(verb, args)]);
-    return clientOver(() => withAllCalls(Object.fromEntries(methods)), { clock, random: rng });
+    const transport = { ...Object.fromEntries(methods), abandon: async () => ({}) };
+    return clientOver(() => transport, { clock, random: rng });
   }
 
   /** One attempt, so that every failure reaches the library. */

@@ -80,15 +80,11 @@ export async function restoreBackup(
   { tap, admit, call }: RestoreOptions,
 ): Promise<RestoreResult> {
   const restored = tap("restoring")(body);
-  const { header, end, whole } = isReplayable(body)
+  const { header, whole } = isReplayable(body)
     ? { ...(await verifyBackup(tap("checking")(body), call.signal)), whole: restored }
     : await peekHeader(abortableChunks(restored, call.signal));
   await admit?.(header);
-  const result = await backups.restore({}, whole, call);
-  // Servers of 0.2.0 do not list the undecided transactions, nor those up to 0.4.0 missing bodies.
-  const undecided = result.undecided.length > 0 ? result.undecided : (end?.undecided ?? []);
-  const damaged = [...new Set([...result.damaged, ...(end?.damaged ?? [])])];
-  return { ...result, undecided, damaged };
+  return await backups.restore({}, whole, call);
 }
 
 /**
@@ -106,7 +102,7 @@ async function peekHeader(source: AsyncIterable<Uint8Array>) {
     yield* seen;
     yield* rest;
   }
-  return { header, end: undefined, whole: whole() };
+  return { header, whole: whole() };
 }
 
 export interface VerifiedBackup {

@@ -35,9 +35,7 @@ export async function knownClients(input: ConnectInput, host: ServerHost, call?:
   const islands = await islandFileOf(host);
   const [asked] = await Promise.allSettled([
     isOwn || namesStore(input)
-      ? onServersStore(input, source, async (lockd) => ({
-          ...(await lockd.revocations.clients?.({}, call)),
-        }))
+      ? onServersStore(input, source, (lockd) => lockd.revocations.clients({}, call))
       : undefined,
   ]);
   const stored = asked.status === "fulfilled" ? asked.value : undefined;

@@ -35,10 +35,7 @@ import {
 import { pause } from "../../../platform/pause.ts";
 import { within } from "../../../ports/clock.ts";
 
-/**
- * Milliseconds for a commit over islands, which may have to wait for voters, or for servers of
- * 0.2.0 to elect a leader.
- */
+/** Milliseconds for a commit over islands, which may have to wait for voters. */
 export const islandsCommitMsMax = 90_000;
 
 /** How long the first island has to respond before the request goes to the others too. */

@@ -4,7 +4,7 @@ import type { Lockd } from "../../../api/lockd.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
 import { checkCalls } from "../../../client/arguments/checked-calls.ts";
 import { copyOfTree } from "../../../client/arguments/copies.ts";
-import { anySignal, callOptions, transportOptions } from "../../../client/calls/call-options.ts";
+import { anySignal, callOptions } from "../../../client/calls/call-options.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
 import {
   copyOfMessage,
@@ -98,7 +98,7 @@ export class IslandsCommit implements DistributedRun {
     run.assertOpen("on");
     const { signal, correlationId } = this.#options;
     const options = { correlationId, ...callOptions(given) };
-    const call = transportOptions(this.#client, {
+    const call = this.#client.transportOptions({
       ...options,
       signal: anySignal(options.signal, signal),
     });

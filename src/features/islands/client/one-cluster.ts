@@ -3,7 +3,7 @@
  * the same id for a transaction of its own, and decide it alone.
  */
 
-import { failure, LockdApiError, LockdConfigError } from "../../../api/errors.ts";
+import { failure, LockdConfigError } from "../../../api/errors.ts";
 import type { IslandsStatus } from "../../../api/islands.ts";
 import type { Lockd } from "../../../api/lockd.ts";
 import type { TransportCall } from "../../../api/transport-call.ts";
@@ -55,7 +55,7 @@ export class OneCluster {
     const atMs = this.#clock.monotonicMs();
     const last = statusCache.get(lockd);
     const isFresh = last !== undefined && atMs - last.atMs < statusMsMax;
-    const member = isFresh ? last.member : memberOf(await statusOf(lockd, call, name), name);
+    const member = isFresh ? last.member : memberOf(await lockd.islands.status({}, call), name);
     for (const [client, other] of this.#members) {
       const reason = mismatchOf(member, other, client === lockd);
       if (reason === undefined) continue;
@@ -65,22 +65,6 @@ export class OneCluster {
     if (!isFresh) statusCache.set(lockd, { atMs, member });
     this.#members.set(lockd, member);
     return member;
-  }
-}
-
-async function statusOf(
-  lockd: IslandClient,
-  call: TransportCall,
-  name: string,
-): Promise<IslandsStatus> {
-  try {
-    return await lockd.islands.status({}, call);
-  } catch (cause) {
-    if (!(cause instanceof LockdApiError) || ![404, 405, 501].includes(cause.status)) throw cause;
-    throw notOneClusterError(
-      `the server of ${cause.endpoint ?? name} is too old for that; upgrade it`,
-      cause,
-    );
   }
 }
 
@@ -124,7 +108,7 @@ function mismatchOf(one: ClusterMember, other: ClusterMember, isSameClient: bool
   return isMutual ? undefined : `${both} do not both count the other to their cluster`;
 }
 
-function notOneClusterError(reason: string, cause?: unknown): LockdConfigError {
+function notOneClusterError(reason: string): LockdConfigError {
   const message = `no transaction over islands: ${reason}`;
-  return new LockdConfigError("not_one_cluster", message, { cause });
+  return new LockdConfigError("not_one_cluster", message);
 }

@@ -2,7 +2,6 @@
 import type * as cluster from "../../../api/cluster.ts";
 import type * as islands from "../../../api/islands.ts";
 import { withoutNulls } from "../../../client/arguments/copies.ts";
-import { transportOptions } from "../../../client/calls/call-options.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
 import type { ClientBase } from "../../../client/calls/client-base.ts";
 
@@ -39,7 +38,7 @@ interface ResourceManager {
 export function tcCalls(client: ClientBase): TcApi {
   const { lockd } = client;
   const call = (options: Call | undefined) =>
-    transportOptions(client, withoutNulls(options ?? undefined));
+    client.transportOptions(withoutNulls(options ?? undefined));
   return {
     islands: async (options) => await lockd.islands.status({}, call(options)),
     vote: async (request, options) => await lockd.islands.nameVoters(request, call(options)),

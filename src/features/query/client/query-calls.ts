@@ -11,7 +11,7 @@ import type {
   QueryKeys,
 } from "../../../api/queries.ts";
 import { copyOfTree } from "../../../client/arguments/copies.ts";
-import { callOptions, transportOptions } from "../../../client/calls/call-options.ts";
+import { callOptions } from "../../../client/calls/call-options.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
 import { warnOfMistakes } from "../../../client/calls/client-options.ts";
 import { ReadOnceBody } from "../../../client/calls/once-body.ts";
@@ -78,7 +78,7 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
   ): Promise<KeysResult>;
   async query(given: QueryWithReturn = {}, options?: Call): Promise<DocumentRows | KeysResult> {
     const { queries } = this.lockd;
-    const call = transportOptions(this, options);
+    const call = this.transportOptions(options);
     const request = this.#request(given);
     if (given.return !== "documents") return keysResult(await queries.keys(request, call));
     const documents = await queries.documents(request, call);
@@ -92,7 +92,7 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
     const { pageSize = queryAllPageDefault, ...rest } = given;
     const request = this.#request({ ...rest, limit: pageSize });
     const read = (cursor = request.cursor) =>
-      this.lockd.queries.keys({ ...request, cursor }, transportOptions(this, options));
+      this.lockd.queries.keys({ ...request, cursor }, this.transportOptions(options));
     for await (const page of pagesOf(read)) yield* page.keys;
   }
 
@@ -100,7 +100,7 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
     const { mode = "async" } = callOptions(options);
     const result = await this.lockd.queries.flushIndex(
       { namespace, mode },
-      transportOptions(this, options),
+      this.transportOptions(options),
     );
     const { indexSeq, flushId, ...rest } = result;
     return { ...rest, ...withoutEmpty({ indexSeq, flushId }) };
@@ -108,7 +108,7 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
 
   readonly getNamespaceConfig: QueryMethods["getNamespaceConfig"] = async (given, options) => {
     const namespace = given ?? this.namespace;
-    const call = transportOptions(this, options);
+    const call = this.transportOptions(options);
     return configState(await this.lockd.queries.namespaceConfig({ namespace }, call));
   };
 
@@ -126,7 +126,7 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
         ? undefined
         : secondsOrNone(retentionMs, "updateNamespaceConfig: retentionMs");
     const request = { namespace, query, keys, retentionSeconds, ifMatch };
-    const call = transportOptions(this, options);
+    const call = this.transportOptions(options);
     return configState(await this.lockd.queries.setNamespaceConfig(request, call));
   };
 

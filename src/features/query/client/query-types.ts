@@ -75,7 +75,7 @@ export interface NamespaceConfig {
   readonly keys?: "exact" | undefined;
   /**
    * How long the record of a key without state and attachments outlives its last lease. Absent or
-   * "none": for ever. A new time needs `ALL=rw`, and locks releases up to 0.3.0 out of the store.
+   * "none": for ever. A new time needs `ALL=rw`.
    */
   readonly retentionMs?: number | "none" | undefined;
   preferredEngine: QueryEngine;

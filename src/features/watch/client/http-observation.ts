@@ -17,8 +17,8 @@ import type { RemoteCaller } from "../../../client/transports/http/remote-caller
 import type { PacketStream } from "../../../client/transports/websocket/packet-stream.ts";
 
 /**
- * Servers without the monitoring endpoints respond with `not_found`. Few certificates may read all
- * namespaces, so a request for all is narrowed to those that our certificate may read.
+ * Few certificates may read all namespaces, so a request for all is narrowed to those that our
+ * certificate may read.
  */
 export function httpObservation(caller: RemoteCaller): Observation {
   const readable = caller.options.credentials?.readable;

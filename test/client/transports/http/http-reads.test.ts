@@ -191,17 +191,6 @@ describe("status", () => {
     });
     expect(server.requests[0]?.path).toBe("/v1/x/status");
   });
-
-  it("falls back to describe on a Go server", async () => {
-    const server = await serve([failed(404, "not_found"), ok(described)]);
-    const lockd = httpLockdAt(server.url, { clock: new JumpingClock() });
-    expect(await lockd.status({ key: "k" })).toMatchObject({
-      held: true,
-      owner: "w1",
-      remainingMs: 30_000,
-      waiters: undefined,
-    });
-  });
 });
 
 describe("other verbs", () => {

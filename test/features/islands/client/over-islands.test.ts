@@ -8,7 +8,7 @@ import type { LockdClient, Transaction } from "../../../../src/client/types.ts";
 import { pause } from "../../../../src/platform/pause.ts";
 import { lostResponse, sessionFixture } from "../../../client/leases/session-fixture.ts";
 import { hashOf, Islands } from "../../../support/islands.ts";
-import { centsAt, clientOf, type Decide, founded, late } from "./islands-fixture.ts";
+import { centsAt, clientOf, type Decide, founded } from "./islands-fixture.ts";
 
 const owner = { owner: "w", waitMs: "none" } as const;
 
@@ -335,15 +335,6 @@ describe("nothing is sent to", () => {
   test("a store without a server", async () => {
     const { fixture, here } = await founded();
     await refuses(fixture, here.client, sessionFixture().client, /no island; serve it with --self/);
-  });
-
-  test("a Go or 0.1.0 server", async () => {
-    const { fixture, other, here } = await founded();
-    const status = () => Promise.reject(apiErrorOf("not_found", "no route", { status: 404 }));
-    const old = clientOf(fixture, other, {
-      islands: late(() => fixture.engine(other).islands, { status }),
-    });
-    await refuses(fixture, here.client, old.client, /too old/);
   });
 
   test("an island of another cluster", async () => {

@@ -1,6 +1,6 @@
 /**
  * Names a store by its address, for the rows that a program writes before it has learned the
- * store's id: while lockd is down at its start, or with a server of 0.3.0.
+ * store's id, because lockd is down at its start.
  */
 import { hostname } from "node:os";
 import type { StorePlace } from "../../../../client/calls/client-options.ts";

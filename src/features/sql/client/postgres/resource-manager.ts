@@ -24,7 +24,7 @@ function globalId(decider: string, txnId: string): string {
 /**
  * The two keys of a shared advisory lock by which a prepared transaction shows its decider's
  * fingerprint. PostgreSQL keeps the lock with it, also through a crash or a failover. The id cannot
- * hold the fingerprint, because 0.3.0 parses it.
+ * hold the fingerprint, because its form is stored, and parsed by every program.
  */
 function lockKeys(gid: string, fingerprint: string): number[] {
   return [gid, fingerprint].map(
