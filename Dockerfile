@@ -1,7 +1,7 @@
 FROM docker.io/library/node:26-trixie-slim AS build
 WORKDIR /src
 COPY package.json package-lock.json .npmrc ./
-# No package needs its install script here: the image has its own Node.js.
+# No package needs its install script, and the sources for `prepare` are not here yet.
 RUN npm ci --ignore-scripts
 COPY . .
 RUN node scripts/build.ts && rm -r dist/commands

@@ -13,11 +13,9 @@ const retry = { count: 1, condition: timeoutMessage };
 
 /**
  * Node.js loads the files itself. That starts more slowly than Vite's runner, but runs faster, so
- * it pays in a shared process and for files that compute for long. Node.js 22 cannot parse `using`.
+ * it pays in a shared process and for files that compute for long.
  */
-const native = {
-  experimental: { viteModuleRunner: process.version.startsWith("v22."), nodeLoader: false },
-};
+const native = { experimental: { viteModuleRunner: false, nodeLoader: false } };
 
 const shared = { isolate: false, setupFiles: "test/support/shared-process.ts", ...native };
 

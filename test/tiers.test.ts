@@ -6,18 +6,8 @@ import config from "../vitest.config.ts";
 import { setUps, setUpsOf } from "./conformance/set-ups.ts";
 import { suites } from "./conformance/suites.ts";
 import { waysNamed } from "./installation/ways.ts";
-import { versionFaults } from "./node-versions/version-faults.ts";
 import { stepsOf } from "./rotation/steps.ts";
-import {
-  endToEndCore,
-  helpersOf,
-  matches,
-  nodeMajors,
-  onEveryNode,
-  rotatedFiles,
-  seedRange,
-  slowFiles,
-} from "./tiers.ts";
+import { endToEndCore, helpersOf, matches, rotatedFiles, seedRange, slowFiles } from "./tiers.ts";
 
 const root = path.join(import.meta.dirname, "..");
 const read = (file: string): string => readFileSync(path.join(root, file), "utf8");
@@ -122,7 +112,6 @@ test("the rotation has every way of installing once", () => {
 test("every entry in the lists of the tiers matches a test file", () => {
   const listed = [...endToEndCore, ...slowFiles, ...rotatedFiles];
   expect(listed.filter((file) => !allFiles.includes(file))).toEqual([]);
-  expect(onEveryNode.filter((one) => !allFiles.some((file) => matches(file, [one])))).toEqual([]);
 });
 
 test("the fast tier needs no service and no extra program", () => {
@@ -131,18 +120,11 @@ test("the fast tier needs no service and no extra program", () => {
   expect(helpersOf("test/e2e/s3.test.ts").some(needsMore)).toBe(true);
 });
 
-test("the full tier adds seeds, chaos tests and other versions", () => {
+test("the full tier adds seeds and chaos tests", () => {
   expect(commandsOf("test").join("\n")).toContain("test/sim/main.ts --tier fast");
-  for (const part of ["sim/main.ts --tier full", "chaos/", "node-versions/"]) {
+  for (const part of ["sim/main.ts --tier full", "chaos/"]) {
     expect(commandsOf("test:full").join("\n")).toContain(`test/${part}`);
   }
-});
-
-test("the full tier and the rotation together test every supported Node.js", () => {
-  const tested = [...commandsOf("test:full"), ...rotated].flatMap(
-    (command) => /node-versions\/main\.ts (.+)/.exec(command)?.[1]?.split(" ") ?? [],
-  );
-  expect(tested.toSorted()).toEqual(nodeMajors);
 });
 
 test.each([1, 9, 10, 18, 1000])("the tiers and the rotation divide %i seeds", (count) => {
@@ -174,13 +156,4 @@ test("every exported group of conformance cases belongs to a suite", () => {
   );
   const listed = Object.values(suites).flatMap((groups) => groups.map(({ name }) => name));
   expect(new Set(listed)).toEqual(new Set(exported));
-});
-
-test("a run on one Node.js does not count if a process ran on another, or lockd on none", () => {
-  const lockd = { version: "v26.1.0", program: "/a/bin/lockd.js" };
-  expect(versionFaults([lockd], "v26.1.0")).toEqual([]);
-  expect(versionFaults([lockd, { ...lockd, version: "v24.0.0" }], "v26.1.0")).toEqual([
-    "/a/bin/lockd.js ran on v24.0.0",
-  ]);
-  expect(versionFaults([], "v26.1.0")).toEqual(["bin/lockd.js was never started"]);
 });

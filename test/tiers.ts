@@ -14,7 +14,6 @@ export const endToEndCore = [
   "test/e2e/auth.test.ts",
   "test/e2e/command-transport.test.ts",
   "test/e2e/index.test.ts",
-  "test/e2e/node-version.test.ts",
   "test/e2e/serve-tls.test.ts",
 ];
 
@@ -148,21 +147,6 @@ export const rotatedGroups = [
 ];
 
 export const rotatedFiles = rotatedGroups.flatMap(({ files }) => files);
-
-/** The supported lines of Node.js. CI tests the current release of each. */
-export const nodeMajors = ["22", "24", "26"];
-
-/** The files that run on each of them. */
-export const onEveryNode = [
-  "test/**/*tls*.test.ts",
-  "test/!(e2e)/**/*certificate*.test.ts",
-  "test/server/tls/**",
-  "test/features/islands/server/enrolment/invited.test.ts",
-  "test/server/guarded-connections.test.ts",
-  "test/client/transports/http/own-fetch.test.ts",
-  "test/client/work-counts.test.ts",
-  "test/e2e/{auth,cli,client-bundle,command-transport,node-version,serve}.test.ts",
-];
 
 const startsPrograms = /(from |import\()"node:child_process"/;
 

@@ -17,16 +17,12 @@ import {
 import { tmpdir } from "node:os";
 import path from "node:path";
 
-/** Stands in for the built program: reports on itself, exits as instructed, or counts signals. */
-export const program = `
+/** Stands in for the built program: reports on itself, exits as instructed, or waits. */
+const program = `
 exports.launch = async ([what, value]) => {
   const { pid, execPath, execArgv, argv, env } = process;
   if (what === "exit") process.exitCode = Number(value);
-  else if (what === "cat") process.stdout.write(require("node:fs").readFileSync(Number(value)));
-  else if (what === "die") process.kill(pid, value);
   else if (what === "wait") {
-    for (const name of (value ?? "").split(",").filter(Boolean))
-      process.on(name, () => console.log(name));
     console.log("ready " + pid);
     await new Promise((resolve) => setTimeout(resolve, 60_000));
   } else console.log(JSON.stringify({ pid, execPath, execArgv, words: argv.slice(2), env }));
@@ -34,18 +30,16 @@ exports.launch = async ([what, value]) => {
 `;
 
 /** Makes the Node.js that loads it look like one that is too old. */
-const pretendOld = `
+export const pretendOld = `
 const versions = { ...process.versions, node: "20.20.2" };
 Object.defineProperty(process, "versions", { value: versions });
 Object.defineProperty(process, "version", { value: "v20.20.2" });
-process.execPath = process.env.OLD_NODE;
 `;
 
-export interface StartOptions {
+interface StartOptions {
   /** The PATH, in addition to the tools that the start script needs. */
   readonly folders?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
-  readonly input?: string;
 }
 
 export interface ProcessReport {
@@ -67,7 +61,7 @@ export class NodeSandbox {
 
   constructor() {
     this.#tools = this.#folder("tools");
-    for (const name of ["sh", "readlink", "grep", "base64", "sleep", "tar", "gzip"]) {
+    for (const name of ["sh", "readlink", "grep", "base64"]) {
       symlinkSync(whereIs(name), path.join(this.#tools, name));
     }
     writeFileSync(path.join(this.directory, "old.cjs"), pretendOld);
@@ -84,16 +78,17 @@ export class NodeSandbox {
     return path.join(root, "bin/lockd.js");
   }
 
-  /** A folder with a `node` that logs each time it is asked for its version. */
+  /** A folder with a `node` that tells its name in `STARTED_NODE`, and logs each version check. */
   node(name: string, age: "old" | "new"): string {
     const folder = this.#folder(`${name}/bin`);
     const old = age === "old" ? `-r "${this.directory}/old.cjs"` : "";
-    const logCheck = `echo ${name.replaceAll(/[^\w/]/g, "")} >>"${this.directory}/asked"`;
+    const label = name.replaceAll(/[^\w/]/g, "");
+    const logCheck = `echo ${label} >>"${this.directory}/asked"`;
     const printVersion = age === "old" ? "echo v20.20.2; exit" : ":";
     const lines = [
       "#!/bin/sh",
       `if [ "$1" = --version ]; then ${logCheck}; ${printVersion}; fi`,
-      `OLD_NODE=$0 exec "${process.execPath}" ${old} "$@"`,
+      `STARTED_NODE=${label} exec "${process.execPath}" ${old} "$@"`,
     ];
     writeFileSync(path.join(folder, "node"), `${lines.join("\n")}\n`, { mode: 0o755 });
     return folder;
@@ -104,15 +99,6 @@ export class NodeSandbox {
     const folder = this.#folder(`${name}/bin`);
     symlinkSync(process.execPath, path.join(folder, "node"));
     return folder;
-  }
-
-  /** The header file that comes with a Node.js. */
-  header(folder: string, major: number): void {
-    const headers = path.join(folder, "../include/node");
-    mkdirSync(headers, { recursive: true });
-    const lines = ["// Copyright", "", `#define NODE_MAJOR_VERSION ${major}`];
-    const more = ["#define NODE_MINOR_VERSION 21", "#define NODE_PATCH_VERSION 0", ""];
-    writeFileSync(path.join(headers, "node_version.h"), [...lines, ...more].join("\n"));
   }
 
   /** The names of the Node.js copies that were asked for their version, in order. */
@@ -127,11 +113,7 @@ export class NodeSandbox {
   }
 
   run([file = "", ...words]: readonly string[], start: StartOptions = {}) {
-    const options = {
-      env: this.#environment(start),
-      cwd: this.directory,
-      input: start.input ?? "",
-    };
+    const options = { env: this.#environment(start), cwd: this.directory, input: "" };
     return spawnSync(file, words, { ...options, encoding: "utf8" });
   }
 
@@ -166,10 +148,8 @@ export class NodeSandbox {
     rmSync(this.directory, { recursive: true, force: true });
   }
 
-  /** Neither the home, the Homebrew nor the npm of this machine may supply a Node.js. */
   #environment({ folders = [], env = {} }: StartOptions): Record<string, string> {
-    const usual = { HOME: this.directory, HOMEBREW_PREFIX: path.join(this.directory, "brew") };
-    return { PATH: [...folders, this.#tools].join(":"), LOCKD_NO_DOWNLOAD: "1", ...usual, ...env };
+    return { PATH: [...folders, this.#tools].join(":"), HOME: this.directory, ...env };
   }
 
   #folder(name: string): string {

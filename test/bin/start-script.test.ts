@@ -1,12 +1,13 @@
 /** `bin/lockd.js` execs the right Node.js wherever and however it is started. */
 import { once } from "node:events";
-import { chmodSync, chownSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import own from "../../package.json" with { type: "json" };
 import { needsProgram } from "../support/needs.ts";
 import { until } from "../support/until.ts";
-import { NodeSandbox, whereIs } from "./node-sandbox.ts";
+import { NodeSandbox } from "./node-sandbox.ts";
 
 let sandbox: NodeSandbox;
 beforeEach(() => {
@@ -14,98 +15,85 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.remove());
 
-const needed = "lockd needs Node.js 26, ";
+const at = (name: string): string => path.join(sandbox.directory, name);
 
-test("the required and the oldest accepted Node.js are the same wherever they are stated", () => {
-  const root = path.join(import.meta.dirname, "../..");
-  const read = (file: string): string => readFileSync(path.join(root, file), "utf8");
-  expect(JSON.parse(read("package.json")).engines).toEqual({ node: ">=26.0.0" });
-  const script = read("bin/lockd.js");
-  for (const text of [needed, '22) [ "$2" -ge 19 ]', "{ 22: 19, "]) expect(script).toContain(text);
-  expect(read("bin/two-processes.cjs")).toContain(needed);
-});
+/** Installs lockd into a prefix with a Node.js, as npm does; returns the link. */
+function linked(prefix: string, age: "old" | "new"): string {
+  sandbox.install(`${prefix}/lib/node_modules/lockd`);
+  const link = path.join(sandbox.node(prefix, age), "lockd");
+  symlinkSync("../lib/node_modules/lockd/bin/lockd.js", link);
+  return link;
+}
 
 describe("which Node.js", () => {
-  test("the one installed with lockd, or above it, comes first and needs no PATH", () => {
-    const script = sandbox.install("above/lib/lockd");
-    const bundled = path.join(sandbox.directory, "above/node_modules/node/bin");
-    sandbox.node("above/node_modules/node", "new");
-    sandbox.header(bundled, 24);
-    const folders = [sandbox.node("other", "new")];
-    const { pid, startedPid, words } = sandbox.report([script, "tell", "a b", ""], { folders });
-    expect([pid, words]).toEqual([startedPid, ["tell", "a b", ""]]);
-    expect(sandbox.report([script], { env: { PATH: "" } }).words).toEqual([]);
+  const startedNode = (command: string, ...folders: string[]): string | undefined =>
+    sandbox.report([command], { folders }).env.STARTED_NODE;
+
+  test("the first on the PATH replaces the script, without a question for its version", () => {
+    const folders = ["/nowhere", sandbox.node("first", "new"), sandbox.node("second", "new")];
+    const report = sandbox.report([sandbox.install("lockd"), "tell", "a b", ""], { folders });
+    expect([report.pid, report.words]).toEqual([report.startedPid, ["tell", "a b", ""]]);
+    expect([report.env.STARTED_NODE, sandbox.versionChecks()]).toEqual(["first", []]);
+  });
+
+  test("the one beside npm's link is used if the PATH has none or an old one, as under cron", () => {
+    const link = linked("prefix", "new");
+    expect(sandbox.report([link], { env: { PATH: "" } }).env.STARTED_NODE).toBe("prefix");
+    expect(startedNode(link, path.dirname(link))).toBe("prefix");
+    expect(sandbox.versionChecks()).toEqual([]);
+    expect(startedNode(link, sandbox.node("system", "old"))).toBe("prefix");
+  });
+
+  test("also through a further link, whichever Node.js lies beside that", () => {
+    const link = path.join(sandbox.node("system", "old"), "lockd");
+    symlinkSync(linked("prefix", "new"), link);
+    expect(startedNode(link)).toBe("prefix");
+  });
+
+  test("an old one beside the link does not hide a new one on the PATH", () => {
+    expect(startedNode(linked("prefix", "old"), sandbox.node("own", "new"))).toBe("own");
+  });
+
+  test("one beside the link is ignored in a folder such as /tmp", () => {
+    const link = linked("prefix", "new");
+    chmodSync(path.dirname(link), 0o1777);
+    expect(startedNode(link, sandbox.node("own", "new"))).toBe("own");
     expect(sandbox.versionChecks()).toEqual([]);
   });
+});
 
-  test("else the first new enough one on the PATH, run only if it has no version header", () => {
+describe("lockd fails with one line, also under eval", () => {
+  function expectRefusal(command: readonly string[], folders: string[], line: string): void {
+    const run = (...words: string[]) => sandbox.run([...command, ...words], { folders });
+    const stderr = expect.stringMatching(`^${line}.*\n$`);
+    expect(run("status", "k")).toMatchObject({ status: 1, stdout: "", stderr });
+    expect(run("acquire", "k", "--json")).toMatchObject({ status: 1, stdout: "", stderr });
+    const script = 'eval "$("$@" acquire k)" && echo went on';
+    const evaluated = sandbox.run(["sh", "-c", script, "sh", ...command], { folders });
+    expect(evaluated).toMatchObject({ status: 1, stdout: "", stderr });
+  }
+
+  test("without a Node.js", () => {
+    expectRefusal([sandbox.install("lockd")], [], "lockd needs Node.js 26, there is none");
+  });
+
+  test.each([[[]], [["node"]]])("on an old Node.js, started by %j", (before) => {
+    const command = [...before, sandbox.install("lockd")];
+    const line = `lockd needs Node.js ${Number.parseInt(own.engines.node.slice(2), 10)}, this is v20`;
+    expectRefusal(command, [sandbox.node("old", "old")], line);
+  });
+
+  test("on a Node.js that was built without Temporal", () => {
+    writeFileSync(at("lacking.cjs"), "delete globalThis.Temporal;");
+    const command = [process.execPath, "-r", at("lacking.cjs"), sandbox.install("lockd")];
+    expectRefusal(command, [], "lockd needs Node.js 26, this is .* built without Temporal");
+  });
+
+  test("if npm has not built it", () => {
     const script = sandbox.install("lockd");
-    const old = sandbox.node("old", "old");
-    const silent = sandbox.node("silent", "new");
-    const other = sandbox.node("other", "new");
-    const { pid, startedPid } = sandbox.report([script], {
-      folders: ["/nowhere", old, silent, other],
-    });
-    expect(pid).toBe(startedPid);
-    expect(sandbox.versionChecks()).toEqual(["old", "silent"]);
-    sandbox.header(silent, 24);
-    sandbox.report([script], { folders: [silent, other] });
-    expect(sandbox.versionChecks()).toEqual(["old", "silent"]);
-  });
-
-  test("an old one next to newer headers is detected", () => {
-    const script = sandbox.install("lockd");
-    const folders = [sandbox.node("old", "old"), sandbox.node("new", "new")];
-    sandbox.header(folders[0] ?? "", 24);
-    expect(sandbox.report([script, "tell"], { folders }).words).toEqual(["tell"]);
-  });
-
-  test("the one next to the called link is found when the PATH has none, as in cron", () => {
-    const script = sandbox.install("lib/node_modules/lockd");
-    const link = path.join(sandbox.node("home", "new"), "lockd");
-    symlinkSync(script, link);
-    expect(sandbox.report([link, "tell"]).words).toEqual(["tell"]);
-  });
-
-  test("so is the one that installed lockd, through a link from another folder", () => {
-    const script = sandbox.install("prefix/lib/node_modules/lockd");
-    sandbox.header(sandbox.node("prefix", "new"), 24);
-    const link = path.join(sandbox.directory, "link");
-    symlinkSync(script, link);
-    expect(sandbox.report([link, "tell"], { env: { PATH: "" } }).words).toEqual(["tell"]);
-  });
-
-  test.each([
-    ".nvm/versions/node/v24.1.0",
-    ".local/share/fnm/node-versions/v24.1.0/installation",
-    ".volta/tools/image/node/24.1.0",
-    ".asdf/installs/nodejs/24.1.0",
-    "brew/opt/node@24",
-  ])("and the one in %s", (folder) => {
-    sandbox.node(".nvm/versions/node/v20.20.2", "old");
-    sandbox.header(sandbox.node(folder, "new"), 24);
-    expect(sandbox.report([sandbox.install("lockd"), "tell"]).words).toEqual(["tell"]);
-  });
-
-  test("so is the npm package `node`, installed globally without its link", () => {
-    const script = sandbox.install("lockd");
-    const old = sandbox.node("prefix", "old");
-    const words = [script, "exit", "0"];
-    const { status, stdout, stderr } = sandbox.run(words, { folders: [old] });
-    expect([status, stdout]).toEqual([1, ""]);
-    expect(stderr).toContain(`${needed}this is v20.20.2\nnext: install Node.js 26`);
-    // npm puts the package there; `node` on the PATH is still the old one.
-    sandbox.node("prefix/lib/node_modules/node", "new");
-    expect(sandbox.run(words, { folders: [old] }).status).toBe(0);
-  });
-
-  test("without any, lockd fails with a message", () => {
-    const script = sandbox.install("lockd");
-    const { status, stderr } = sandbox.run([script]);
-    expect([status, stderr]).toEqual([1, expect.stringContaining(`${needed}there is none`)]);
-    const words = [script, "acquire", "a"];
-    expect(sandbox.run(words).stdout).toBe("(exit 1)\n");
-    expect(sandbox.run([...words, "--json"]).stdout).toBe("");
+    rmSync(at("lockd/dist"), { recursive: true });
+    const line = "lockd: .* is not built; install it without --ignore-scripts";
+    expectRefusal([script], [sandbox.node("new", "new")], line);
   });
 });
 
@@ -115,47 +103,19 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
   const sh = (script: string): readonly string[] => ["/usr/bin/env", ...words, script];
   const env = { PATH: process.env.PATH ?? "" };
 
-  test("links and odd names lead to the packages beside lockd", () => {
+  test("links and odd names lead to the Node.js beside npm's link", () => {
     const odd = 'it\'s $HOME "ü" *\n';
-    const script = sandbox.install(`${odd}/lockd`);
-    sandbox.node(`${odd}/node_modules/node`, "new");
-    const links = path.join(sandbox.directory, "links");
-    mkdirSync(links);
-    // As after `npm link`: a relative link to a link, through a folder that is a link too.
-    symlinkSync(path.join(sandbox.directory, odd, "lockd"), path.join(links, "package"));
-    symlinkSync("package/bin/lockd.js", path.join(links, "first"));
-    symlinkSync("first", path.join(links, "lockd"));
-    for (const file of [script, path.join(links, "lockd")]) {
+    const link = linked(odd, "new");
+    mkdirSync(at("links"));
+    // A relative link to a link, through a folder that is a link too.
+    symlinkSync(at(odd), at("links/prefix"));
+    symlinkSync("prefix/bin/lockd", at("links/first"));
+    symlinkSync("first", at("links/lockd"));
+    for (const file of [link, at("links/lockd")]) {
       const report = sandbox.report([...sh(file), "tell", "\\n *", "ü"], { env });
       expect([report.pid, report.words]).toEqual([report.startedPid, ["tell", "\\n *", "ü"]]);
+      expect(report.env.STARTED_NODE).toBe("itsHOME");
     }
-    expect(sandbox.versionChecks().length).toBe(2);
-  });
-
-  test("a Node.js that others can replace is run only if the PATH names it", () => {
-    const script = sandbox.install("open/lockd");
-    const guessed = ["open/node_modules/node", "open/.nvm/versions/node/v24", "open/brew"];
-    const [folder] = guessed.map((name) => sandbox.node(name, "new"));
-    const open = path.join(sandbox.directory, "open");
-    const start = { env: { HOME: open, HOMEBREW_PREFIX: `${open}/brew`, PATH: "" } };
-    const words = [whereIs(shell), ...sh(script).slice(2), "exit", "0"];
-    chmodSync(sandbox.directory, 0o755);
-    chmodSync(open, 0o777);
-    const { status, stderr } = sandbox.run(words, start);
-    expect([status, stderr]).toEqual([1, expect.stringContaining("another user can change it")]);
-    // As in /tmp, where everybody can add files but not replace those of others.
-    chmodSync(open, 0o1777);
-    if (process.getuid?.() === 0) {
-      for (const name of guessed) chownSync(path.join(open, "..", name), 12_345, 12_345);
-      expect(sandbox.run(words, start).status).toBe(1);
-      expect(sandbox.versionChecks()).toEqual([]);
-      const named = { env: { ...start.env, PATH: folder ?? "" } };
-      expect(sandbox.run(words, named).status).toBe(0);
-      // Nobody else can reach those in a closed folder, but ".." may lead out of it.
-      chmodSync(open, 0o700);
-    }
-    expect(sandbox.run(words, start).status).toBe(0);
-    if (process.getuid?.() === 0) expect(sandbox.versionChecks().at(-1)).toContain("nvm");
   });
 
   test("a command that lockd runs gets variables of any name", () => {
@@ -165,7 +125,7 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
     const start = { env: { ...odd, ...provided } };
     const { env: inherited } = sandbox.report([...sh(script), "run", "k"], start);
     expect(inherited).toMatchObject({ ...odd, OWN: "1" });
-    expect(Object.keys(inherited).filter((name) => /^lockd_(?!no_download)/i.test(name))).toEqual([
+    expect(Object.keys(inherited).filter((name) => /^lockd_/i.test(name))).toEqual([
       "LOCKD_INHERITED",
     ]);
   });
@@ -182,13 +142,11 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
 });
 
 test.each([
-  [24, "serve", ["--max-semi-space-size=16"]],
-  [24, "get", ["--max-semi-space-size=16", "--min-semi-space-size=4"]],
-  [22, "get", []],
-])("Node.js %i runs %s with the flags %j", (major, command, flags) => {
-  const folder = sandbox.node("new", "new");
-  sandbox.header(folder, major);
-  const report = sandbox.report([sandbox.install("lockd"), command, "a b"], { folders: [folder] });
+  ["serve", ["--max-semi-space-size=16"]],
+  ["get", ["--max-semi-space-size=16", "--min-semi-space-size=4"]],
+])("%s runs with the flags %j", (command, flags) => {
+  const folders = [sandbox.node("new", "new")];
+  const report = sandbox.report([sandbox.install("lockd"), command, "a b"], { folders });
   expect([report.execArgv, report.words]).toEqual([flags, [command, "a b"]]);
 });
 
@@ -199,8 +157,8 @@ test("Node.js takes none of the words for its own", () => {
 });
 
 test("NODE_OPTIONS applies to lockd, not to the version check", () => {
-  const script = sandbox.install("lockd");
-  const folders = [sandbox.node("new", "new")];
+  const script = linked("prefix", "new");
+  const folders = [sandbox.node("other", "new")];
   writeFileSync(path.join(sandbox.directory, "loud.cjs"), 'console.error("loaded");');
   const env = { NODE_OPTIONS: `-r ${sandbox.directory}/loud.cjs` };
   const { status, stderr } = sandbox.run([script, "exit", "5"], { folders, env });

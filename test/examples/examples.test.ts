@@ -53,13 +53,6 @@ test("each folder is an example of the list, with a page that the list leads to"
   }
 });
 
-test("no example has `using`, which the oldest Node.js of this package does not know", () => {
-  const programs = readdirSync(folder, { recursive: true, encoding: "utf8" });
-  for (const name of programs.filter((one) => one.endsWith(".ts"))) {
-    expect(readFileSync(path.join(folder, name), "utf8"), name).not.toMatch(/\busing \w+ =/);
-  }
-});
-
 describe("a wrong result", () => {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-wrong-"));
   afterAll(() => rmSync(directory, { recursive: true, force: true }));

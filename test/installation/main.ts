@@ -1,11 +1,11 @@
 /**
- * Installs lockd in every way with npm 10, 11 and 12, and runs the README's examples:
+ * Installs lockd in every way with npm 11 and 12, and runs the README's examples:
  * `npm run installations`, or `npm run installations -- git "npm 12"` for the ways whose names have
  * all these words. It needs `npm run build` before; the git URL installs the last commit.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { globSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { announceInstallation } from "../support/announce.ts";
@@ -27,33 +27,27 @@ function installedNpm(major: string): string {
   return path.join(prefix, "node_modules/npm/bin/npm-cli.js");
 }
 
-/** The clone's own Node.js. Without its headers, node-gyp would download them from nodejs.org. */
-function nodeWithHeaders(): string {
-  const [headers] = globSync("node_modules/node/node_modules/*/include", { cwd: root });
-  assert(headers !== undefined, "the package node has no headers; run npm ci");
-  return path.join(root, path.dirname(headers));
-}
-
 async function tryWay(user: User, { npm, source, isGlobal, scripts }: Way): Promise<void> {
   const words = ["npm install", isGlobal ? "--global" : "", scripts];
-  // There npm 10 runs node-gyp for better-sqlite3, which needs Python, make and Node.js's headers.
-  if (source === "git" && npm === "10" && scripts === "") {
-    words.unshift("PATH=$PATH:/usr/bin", `npm_config_nodedir='${nodeWithHeaders()}'`);
-  }
   if (source === "git" && npm === "12") words.push("--allow-git=all");
-  if (source === "git" && isGlobal && npm !== "12") {
-    // npm 11 runs nothing of lockd with --ignore-scripts, so there lockd cannot advise.
-    if (scripts === "") {
+  if (source === "git" && isGlobal) {
+    // With --ignore-scripts, npm runs nothing of lockd that could advise.
+    if (npm === "11" && scripts === "") {
       assert.match(user.try(`${words.join(" ")} ${gitUrl}`).stderr, /with --install-links/);
     }
     words.push("--install-links");
   }
   user.run(`${words.join(" ")} ${source === "git" ? gitUrl : packed}`);
-  user.run(isGlobal ? "lockd --version" : "npx lockd --version");
+  const command = isGlobal ? "lockd --version" : "npx lockd --version";
+  if (source === "git" && scripts !== "") {
+    const { status, stderr } = user.try(command);
+    assert.match(`${status} ${stderr}`, /^1 .* is not built; install it without --ignore-scripts/);
+    return;
+  }
+  user.run(command);
+  assert.equal(user.packages(isGlobal).length, 5);
   await user.runFirstExample(isGlobal ? "" : path.join(user.project, "node_modules/.bin"));
-  if (isGlobal) return;
-  user.useNode("22");
-  assert.deepEqual(user.tryLibrary(), { status: 0, stdout: "", stderr: "" });
+  if (!isGlobal) assert.deepEqual(user.tryLibrary(), { status: 0, stdout: "", stderr: "" });
 }
 
 for (const way of ways) {
@@ -62,7 +56,7 @@ for (const way of ways) {
   const startedAt = performance.now();
   try {
     await repeatAfterTimeout(name, async () => {
-      const user = new User(way.node, installedNpm(way.npm));
+      const user = new User(installedNpm(way.npm));
       await tryWay(user, way).finally(() => user.remove());
     });
     console.log(`${name}: passed in ${Math.round((performance.now() - startedAt) / 1000)} s`);

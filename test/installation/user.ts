@@ -7,7 +7,6 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { whereIs } from "../bin/node-sandbox.ts";
 import { readmeBlock } from "../docs/recipe.ts";
-import { installedNode } from "../node-versions/installed-node.ts";
 import { until } from "../support/until.ts";
 
 export const root = path.join(import.meta.dirname, "../..");
@@ -15,9 +14,8 @@ export const root = path.join(import.meta.dirname, "../..");
 /** Linked one by one, because their folder may have a Node.js too. */
 const tools = "sh bash cat cp ls ps sleep grep base64 tar gzip git sed uname seq tee xz".split(" ");
 
-/** What would tell lockd or npm about this clone, or about another Node.js. */
-const notInherited =
-  /^(LOCKD_|XDG_|NODE_(OPTIONS|PATH)|(NVM|FNM|VOLTA|ASDF)_|npm_(?!config_(registry|.*proxy|ca)$))/;
+/** What would tell lockd or npm about this clone. */
+const notInherited = /^(LOCKD_|XDG_|NODE_(OPTIONS|PATH)|npm_(?!config_(registry|.*proxy|ca)$))/;
 
 /** The settings by which npm reaches its registry and keeps its downloads. */
 const npmFiles = ["userconfig", "globalconfig", "cache"].map((name) => [
@@ -39,7 +37,6 @@ export class User {
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !notInherited.test(name))),
     ...Object.fromEntries(npmFiles),
     HOME: this.home,
-    HOMEBREW_PREFIX: path.join(this.home, "brew"),
     PATH: `${this.home}/global/bin:${this.#bin}`,
     npm_config_prefix: path.join(this.home, "global"),
     npm_config_audit: "false",
@@ -48,21 +45,16 @@ export class User {
   };
 
   /** @param npm The file `npm-cli.js` of the npm to use. */
-  constructor(major: string, npm = realpathSync(whereIs("npm"))) {
+  constructor(npm = realpathSync(whereIs("npm"))) {
     for (const folder of [this.project, this.#bin]) mkdirSync(folder);
     for (const name of tools) {
       if (whereIs(name) !== "") symlinkSync(whereIs(name), path.join(this.#bin, name));
     }
+    symlinkSync(process.execPath, path.join(this.#bin, "node"));
     symlinkSync(npm, path.join(this.#bin, "npm"));
     symlinkSync(path.join(npm, "../npx-cli.js"), path.join(this.#bin, "npx"));
     const scripts = { job: "lockd run k -- /bin/echo held" };
     this.write("package.json", JSON.stringify({ type: "module", scripts }));
-    this.useNode(major);
-  }
-
-  useNode(major: string): void {
-    rmSync(path.join(this.#bin, "node"), { force: true });
-    symlinkSync(nodeOf(major), path.join(this.#bin, "node"));
   }
 
   write(name: string, text: string): void {
@@ -125,6 +117,14 @@ export class User {
     return this.try("node program.js");
   }
 
+  /** The names of the packages that npm has installed for lockd, in the project or globally. */
+  packages(isGlobal = false): string[] {
+    const { stdout } = this.run(`npm ls --all --parseable ${isGlobal ? "--global" : ""}`);
+    const [, ...folders] = stdout.trim().split("\n");
+    const names = folders.map((folder) => folder.replace(/.*node_modules\//, ""));
+    return names.filter((name) => name !== "lockd").sort();
+  }
+
   remove(): void {
     rmSync(this.home, { recursive: true, force: true });
   }
@@ -138,11 +138,4 @@ export function pack(directory: string): string {
     .split("\n")
     .at(-1);
   return path.join(directory, name ?? "");
-}
-
-/** A machine's own Node.js 20 saves a download. */
-function nodeOf(major: string): string {
-  const onPath = (process.env.PATH ?? "").split(":").map((folder) => path.join(folder, "node"));
-  const isOld = (node: string) => `${spawnSync(node, ["--version"]).stdout}`.startsWith("v20.");
-  return (major === "20" ? onPath.find(isOld) : undefined) ?? installedNode(major);
 }

@@ -1,14 +1,11 @@
 /** The ways of installing lockd. */
 
-/** Each npm with a Node.js that it runs on. */
-const nodeOfNpm = { "10": "20", "11": "20", "12": "26" };
-
-export const npmMajors = Object.keys(nodeOfNpm);
+/** The npm that comes with Node.js 26, and the latest. */
+export const npmMajors = ["11", "12"];
 
 export interface Way {
   readonly name: string;
   readonly npm: string;
-  readonly node: string;
   readonly source: string;
   readonly isGlobal: boolean;
   readonly scripts: string;
@@ -16,12 +13,12 @@ export interface Way {
 
 function* ways(): Generator<Way> {
   for (const source of ["packed", "git"]) {
-    for (const [npm, node] of Object.entries(nodeOfNpm)) {
+    for (const npm of npmMajors) {
       for (const isGlobal of [false, true]) {
         for (const scripts of ["--ignore-scripts", ""]) {
           const kind = `${isGlobal ? "global" : "project"}, ${scripts || "default scripts"}`;
-          const name = `${source}, npm ${npm}, Node.js ${node}, ${kind}`;
-          yield { name, npm, node, source, isGlobal, scripts };
+          const name = `${source}, npm ${npm}, ${kind}`;
+          yield { name, npm, source, isGlobal, scripts };
         }
       }
     }

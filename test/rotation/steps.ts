@@ -82,8 +82,6 @@ export function stepsOf(seed: number): Step[] {
       { command: "npm run test:ceph", minutes: 2 },
       { command: "npm run test:wine", minutes: 3 },
       { command: "npm run test:as-macos", minutes: 6 },
-      // Every other test runs on a pinned release of this line.
-      { command: "npm run node-versions -- 24", minutes: 1 },
     ],
     rotatedGroups.map(({ files, minutes }) => ({
       command: `npm run unit -- ${files.join(" ")}`,

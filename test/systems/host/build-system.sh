@@ -52,7 +52,7 @@ echo guest >root/etc/hostname
 echo '127.0.0.1 localhost guest' >root/etc/hosts
 : >root/etc/resolv.conf
 ln -s /opt/lockd/bin/lockd.js root/usr/local/bin/lockd
-ln -s /opt/lockd/node_modules/node/bin/node root/usr/local/bin/node
+ln -s /opt/lockd/node root/usr/local/bin/node
 
 # The guest boots into this unit, so it runs only the services that a test starts.
 cat >root/etc/systemd/system/tests.service <<'END'

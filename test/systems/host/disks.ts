@@ -69,7 +69,8 @@ function copyCheckout(scratch: string): Promise<void> {
   const script = `mkdir files
     (cd "$0" && tar --create --mode a+rX --exclude devenv/out ${copied}) |
       tar --extract --no-same-owner --directory files
+    install "$1" files/node
     mke2fs -q -t ext4 -O ^has_journal -E lazy_itable_init=0 -d files checkout.img 3G
     rm -r files`;
-  return runTied(["bash", "-eo", "pipefail", "-c", script, checkout], scratch);
+  return runTied(["bash", "-eo", "pipefail", "-c", script, checkout, process.execPath], scratch);
 }

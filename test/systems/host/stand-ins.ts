@@ -22,5 +22,6 @@ function productionPackages(): string[] {
 export async function makeStandIns({ disks, exchange }: Guest): Promise<void> {
   const minio = await cached(disks.folder, "fetch-minio");
   const script = path.join(import.meta.dirname, "stand-ins.sh");
-  await runTied([script, disks.system, minio, checkout, ...productionPackages()], exchange);
+  const words = [disks.system, minio, checkout, process.execPath, ...productionPackages()];
+  await runTied([script, ...words], exchange);
 }

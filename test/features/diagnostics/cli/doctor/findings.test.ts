@@ -13,7 +13,6 @@ import {
 } from "../../../../../src/features/diagnostics/cli/doctor/diagnosis.ts";
 import {
   clockFinding,
-  nodeFinding,
   openFilesFinding,
 } from "../../../../../src/features/diagnostics/cli/doctor/machine-findings.ts";
 import { sampleFindings } from "../../../../../src/features/diagnostics/cli/doctor/server-findings.ts";
@@ -59,13 +58,6 @@ test.each([
     { ...okFinding("postgres schema", "usable"), database: checked },
   ]);
   expect(findings[0]?.fix).toMatch(isCopy ? /--take-over/ : /^settle it$/);
-});
-
-test("Node.js passes from the oldest version that the start script accepts", () => {
-  expect(nodeFinding("22.18.9").level).toBe("fail");
-  expect(["22.19.0", "22.20.1", "24.0.0", "26.0.0"].map((one) => nodeFinding(one).level)).toEqual(
-    Array(4).fill("ok"),
-  );
 });
 
 describe("clock and limits", () => {
