@@ -27,10 +27,10 @@ async function lastProgram(): Promise<readonly string[]> {
   return [process.execPath, path.join(await checkoutOf(lastRelease), "bin/lockd.js")];
 }
 
-test("the command warns, sets, shows and ends a retention", async () => {
+test("the command sets, shows and ends a retention", async () => {
   const sandbox = newSandbox();
   const set = await sandbox.run(["namespace", "set", "retention", "30d", "-n", "orders"]);
-  expect(set).toMatchObject({ code: 0, stderr: expect.stringContaining("locks out lockd 0.3.0") });
+  expect(set).toMatchObject({ code: 0, stderr: "" });
   expect(JSON.parse(set.stdout)).toMatchObject({ retention_seconds: 30 * 86_400 });
   const zero = await sandbox.run(["namespace", "set", "retention", "0s", "-n", "orders"]);
   expect(zero).toMatchObject({ code: 2, stderr: expect.stringContaining("or none") });

@@ -18,7 +18,7 @@ const tables = { 1: "objects", 2: "encrypted_objects" } as const;
 
 export type Format = keyof typeof tables;
 
-/** Format 1 under a number that releases up to 0.3.0 refuse; see {@link lockOutName}. */
+/** Format 1 under another number, for a store with a mark; see {@link lockOutName}. */
 const lockedOutFormat = 4;
 
 const lockOut = (objects: string): string => `UPDATE meta SET value = ${lockedOutFormat}

@@ -82,8 +82,8 @@ export function ownerText(server: ServerState): string | undefined {
     return server.phase === "live" && server.snapshot?.mode === "inline" ? "no server" : undefined;
   }
   const owner = (known.find(({ active }) => active) ?? known.find((one) => one.owner))?.owner;
-  const others = all.flatMap(({ endpoint, status, error }) => {
-    if (status === undefined) return error === undefined ? [] : [`${endpoint} does not respond`];
+  const others = all.flatMap(({ endpoint, status }) => {
+    if (status === undefined) return [`${endpoint} does not respond`];
     if (status.active) return [];
     const { behindMs } = status;
     const lag = behindMs === undefined ? "waits" : `is ${durationText(behindMs)} behind`;
@@ -97,9 +97,9 @@ export function ownerLines({ state }: RenderContext): readonly Line[] {
   const { snapshot } = focused(state);
   // Islands have different stores, so only the selected one's servers belong here.
   const servers = (state.showsIslands ? [focused(state)] : state.servers).flatMap(storeServers);
-  const role = ({ status, error }: StoreServer): Span => {
-    if (status !== undefined) return status.active ? span("owner", "good") : span("standby");
-    return error === undefined ? span("too old", "faint") : span("no response", "bad");
+  const role = ({ status }: StoreServer): Span => {
+    if (status === undefined) return span("no response", "bad");
+    return status.active ? span("owner", "good") : span("standby");
   };
   const behind = ({ status }: StoreServer): string =>
     status?.active === false && status.behindMs !== undefined ? durationText(status.behindMs) : "-";

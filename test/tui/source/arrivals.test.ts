@@ -1,5 +1,5 @@
 /** Without events, each new message counts in exactly one poll. */
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { countArrivals, messagesSince } from "../../../src/tui/source/arrivals.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -15,11 +15,9 @@ function site() {
   return { engine, sendAndPoll };
 }
 
-test("old messages are no arrivals, even if the server ignores the cursor", async () => {
+test("old messages are no arrivals", async () => {
   const { engine, sendAndPoll } = site();
   const [previous, current] = [await sendAndPoll(), await sendAndPoll()];
-  const all = await engine.observation.messages({ queue: "mail" });
-  vi.spyOn(engine.observation, "messages").mockResolvedValue(all);
   const lists = await messagesSince(engine, previous, {});
   expect(countArrivals(lists, current).get("default/mail")).toBe(1);
 });

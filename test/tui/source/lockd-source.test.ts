@@ -170,7 +170,7 @@ test("a retry of all reports a message that cannot be read", async () => {
   const { engine, source } = made();
   const damaged = [{ messageId: "m7", detail: "checksum" }];
   vi.spyOn(engine.queues, "retry").mockResolvedValue({ retried: 0, damaged });
-  const action = { kind: "retryAll", ...jobs, waiting: undefined } as const;
+  const action = { kind: "retryAll", ...jobs, waiting: "1" } as const;
   await expect(source.act(action, signal)).rejects.toMatchObject({ code: "store_corrupt" });
 });
 

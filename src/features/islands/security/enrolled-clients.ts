@@ -2,7 +2,7 @@
  * `enrolled-clients.txt`: the issuer's own record of the clients that it has enrolled. The list of
  * the cluster is in the stores, but an issuer may be a standby, which cannot write there.
  *
- * Each certificate has a line `SERIAL NAME`, which is all that 0.3.0 writes and reads. A line of
+ * Each certificate has a line `SERIAL NAME`, which is all that 0.3.0 wrote. A line of
  * JSON before it describes the enrolment.
  */
 import { readFileSync } from "node:fs";
