@@ -46,7 +46,7 @@ function padded(number: number, length: number): string {
 
 /** Normalises whatever differs from run to run; `home` is the session's home directory. */
 export function normalised(text: string, home: string): string {
-  const host = hostname().replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
+  const host = RegExp.escape(hostname());
   const placed = text
     .replaceAll(path.join(home, "tmp"), "/tmp")
     .replaceAll(home, "/home/ada")

@@ -1,6 +1,6 @@
 /**
  * Frees the file or connection behind a body that its program has dropped unread, or never got
- * because its call was aborted. Node.js 25 and later end the process if they collect an open file.
+ * because its call was aborted. Node.js ends the process if it collects an open file.
  */
 
 interface Resource {

@@ -36,8 +36,7 @@ export class ScanScheduler {
   /** Resolves when the caller gets its next slice. */
   #nextSlice(identity: string | undefined, position: SlicePosition): Promise<void> {
     return new Promise((resolve) => {
-      const queue = this.#waiting.get(identity) ?? [];
-      this.#waiting.set(identity, queue);
+      const queue = this.#waiting.getOrInsert(identity, []);
       if (position === "first") queue.unshift(resolve);
       else queue.push(resolve);
       this.#arm();

@@ -183,8 +183,7 @@ export function mergedParticipants(
 ): readonly Participant[] {
   const byKey = Map.groupBy(known, ({ key }) => key);
   for (const participant of added) {
-    const merged = byKey.get(participant.key) ?? [];
-    byKey.set(participant.key, merged);
+    const merged = byKey.getOrInsert(participant.key, []);
     const at = merged.findIndex((other) => isSameParticipant(other, participant));
     const before = merged[at];
     if (before === undefined) merged.push(participant);

@@ -48,8 +48,7 @@ export class IslandsCommit implements DistributedRun {
 
   onNamed(name: string, run: OpenRun): TransactionCalls {
     const part = (options: Call<object> | undefined): Promise<TransactionCalls> => {
-      const found = this.#byName.get(name) ?? this.#lookUp(name, run, options);
-      this.#byName.set(name, found);
+      const found = this.#byName.getOrInsertComputed(name, () => this.#lookUp(name, run, options));
       found.catch(() => this.#byName.delete(name));
       return found;
     };

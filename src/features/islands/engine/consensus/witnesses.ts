@@ -56,8 +56,7 @@ export class Witnesses {
   async #use<Result>(url: string, use: (witness: OpenWitness) => Promise<Result>): Promise<Result> {
     const { clock, fanOut, ended } = this.#deps;
     ended.throwIfAborted();
-    const opening = this.#open.get(url) ?? this.#openStore(url);
-    this.#open.set(url, opening);
+    const opening = this.#open.getOrInsertComputed(url, () => this.#openStore(url));
     let result: { readonly value: Result } | undefined;
     const work = async (): Promise<void> => {
       try {

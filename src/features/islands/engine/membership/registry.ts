@@ -215,8 +215,7 @@ export class Registry {
     const nowMs = clock.monotonicMs();
     let nextMs = nowMs + registerMs.again;
     for (const member of this.#members()) {
-      const due = this.#due.get(member) ?? { atMs: nowMs, hasFailed: false };
-      this.#due.set(member, due);
+      const due = this.#due.getOrInsert(member, { atMs: nowMs, hasFailed: false });
       if (due.atMs <= nowMs) {
         due.atMs = nowMs + registerMs.again;
         this.#applyAt(member, "register", pair).then(

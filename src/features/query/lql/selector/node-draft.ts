@@ -93,9 +93,7 @@ class NodeDraft {
     this.#groups[link.kind] = slots;
     const { index = slots.next } = link;
     slots.next = Math.max(slots.next, index + 1);
-    const draft = slots.drafts.get(index) ?? new NodeDraft();
-    slots.drafts.set(index, draft);
-    return draft;
+    return slots.drafts.getOrInsertComputed(index, () => new NodeDraft());
   }
 
   json(): Selector {
