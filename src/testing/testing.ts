@@ -52,6 +52,9 @@ class TestTime extends ManualClock {
  */
 export async function openTestLockd(options: TestOptions = {}): Promise<TestLockd> {
   const { now = Date.now(), ...rest } = options;
+  if ("store" in rest || "clock" in rest) {
+    throw new LockdConfigError("invalid_option", "openTestLockd has its own store and clock");
+  }
   const time = new TestTime(new Date(now).getTime());
   // Ids hold the time as an unsigned 32-bit number of seconds.
   if (!(time.wallMs() >= Date.UTC(2000) && time.wallMs() < Date.UTC(2100))) {

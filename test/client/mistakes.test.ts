@@ -1,6 +1,8 @@
 /** What a program without a compiler gets wrong is refused before any request, at its own line. */
-import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { describe, expect, it } from "vitest";
+import * as library from "../../src/index.ts";
 import { createClient, LockdError, openLockd, startConsumers, withLease } from "../../src/index.ts";
+import { openTestLockd } from "../../src/testing/testing.ts";
 import { startRealServer } from "../support/real-server.ts";
 import { request, sessionFixture } from "./leases/session-fixture.ts";
 
@@ -12,6 +14,13 @@ const [open, connect, consume, free]: Loose[] = [
   startConsumers,
   withLease,
 ];
+const {
+  defineQueue,
+  parseSelector,
+  parseMutations,
+  matchSelector,
+  applyMutations,
+}: Loose = library;
 const work = (): void => {};
 
 /** The first frame that is not Node's own. */
@@ -23,19 +32,47 @@ function firstFrame(error: unknown): string {
 it.each<[string, (lockd: Loose) => unknown]>([
   ['"ttl"; did you mean ttlMs (milliseconds)?', (l) => l.withLease("k", work, { ttl: 5 })],
   ['"ttlSeconds"; did you mean ttlMs', (l) => l.acquire({ key: "k", owner: "o", ttlSeconds: 5 })],
-  ['"timeout"; did you mean waitMs or timeoutMs', (l) => l.acquire(request, { timeout: 5 })],
-  ['"retryCount"; did you mean waitMs', (l) => l.tryAcquire("k", { retryCount: 3 })],
+  ['"timeout"; did you mean timeoutMs', (l) => l.acquire(request, { timeout: 5 })],
+  [
+    '"retryCount"; the options are key, owner, ttlMs, waitMs',
+    (l) => l.tryAcquire("k", { retryCount: 3 }),
+  ],
   ['"wiatMs"; did you mean waitMs', (l) => l.acquire({ ...request, wiatMs: 1 })],
-  ['"retryLimit"; did you mean maxAttempts', (l) => l.enqueue("q", "x", { retryLimit: 1 })],
-  ['"signal"; it belongs in the last argument', (l) => l.query({ signal: AbortSignal.abort() })],
+  ['"attempts"; did you mean maxAttempts', (l) => l.enqueue("q", "x", { attempts: 1 })],
+  ['"delay"; did you mean delayMs', (l) => l.enqueue("q", "x", { delay: 1, delayMs: 1 })],
+  ['"delay"; did you mean delayMs', (l) => l.enqueue("q", "x", { delay: undefined })],
+  ['messages[0]: unknown option "jobId"', (l) => l.enqueueMany("q", [{ payload: "", jobId: 1 }])],
+  ['enqueue: unknown option "to"', (l) => l.enqueue("q", "name", { to: "ada" })],
+  ["options?) takes no further options", (l) => l.enqueue("q", "name", {}, { delayMs: 1 })],
+  ['"groups"; did you mean group?', (l) => l.schedules.add("n", { cron: "@daily", groups: 1 })],
+  [
+    '"dryRun"; the options are messageId, all',
+    (l) => l.queues.purge("q", { all: true, dryRun: true }),
+  ],
+  [
+    'backoff: unknown option "base"; did you mean baseMs',
+    (l) => l.acquire("k", { backoff: { base: 1 } }),
+  ],
+  ['"indoubt"; did you mean inDoubt', (l) => l.txn.list({ indoubt: true })],
+  ['"region"; did you mean awsRegion', () => open({ store: "mem://", blobs: { region: "eu" } })],
+  ["logger must be an object with the method warn", () => open({ store: "mem://", logger: work })],
+  [
+    'delayMs must be a number of milliseconds, not "10"',
+    (l) => l.enqueue("q", "x", { delayMs: "10" }),
+  ],
+  [
+    "attributes must be a plain object",
+    (l) => l.enqueue("q", "x", { attributes: new Map([[1, 2]]) }),
+  ],
+  ['"signal"; it belongs in the argument options', (l) => l.query({ signal: AbortSignal.abort() })],
   ['"ttl"; did you mean ttlMs', (l) => l.transaction((tx: Loose) => tx.acquire("k", { ttl: 1 }))],
-  ['"teamSize"; did you mean workers', (l) => consume(l, [{ queue: "q", teamSize: 2 }])],
-  ["prefetch, inside of subscribe", (l) => consume(l, [{ queue: "q", prefetch: 2 }])],
+  ['"teamSize"; the options are queue', (l) => consume(l, [{ queue: "q", teamSize: 2 }])],
+  ["did you mean subscribe.prefetch", (l) => consume(l, [{ queue: "q", prefetch: 2 }])],
   ["consumers must be an array, not an object", (l) => consume(l, { queue: "q" })],
   ["await openLockd", (l) => consume(Promise.resolve(l), [])],
   ['ttlMs must be a number of milliseconds, not "30s"', (l) => l.acquire("k", { ttlMs: "30s" })],
   ['maxAttempts must be a number, not "3x"', (l) => l.enqueue("q", "x", { maxAttempts: "3x" })],
-  ['"retries"; did you mean waitMs', (l) => l.withLease("k", work, { retries: 3 })],
+  ['unknown option "retries"', (l) => l.withLease("k", work, { retries: 3 })],
   ["autoKeepAlive must be true or false, not 1", (l) => l.acquire("k", { autoKeepAlive: 1 })],
   ['"namespace" belongs in the first', (l) => l.acquire(request, { namespace: "other" })],
   ["the key is missing or empty", (l) => l.withLease({ owner: "me" }, work)],
@@ -55,7 +92,7 @@ it.each<[string, (lockd: Loose) => unknown]>([
   ['queue "mail:high"', (l) => l.watch("mail:high")],
   ['namespace "a/b"', (l) => l.enqueue("q", "x", { namespace: "a/b" })],
   ['openLockd takes { store: "', () => open("mem://")],
-  ['"path"; did you mean store', () => open({ path: "/tmp" })],
+  ['unknown option "dir"', () => open({ dir: "/tmp" })],
   ['"endpoint"; did you mean endpoints', () => connect({ endpoint: "a" })],
   ["for a store, use openLockd", () => connect({ store: "mem://" })],
 ])("%s", async (text, mistake) => {
@@ -73,29 +110,36 @@ it("a mistake shows its line also where nobody awaits the call, of a detached me
   expect(await floats()).toContain("floats");
 });
 
-it("a program's own settings may be spread into options", async () => {
-  const { client } = sessionFixture();
-  const settings = { ttl: 30, name: "nightly", id: 7, region: "eu", timeout: undefined };
-  const lease = await client.acquire({ ...settings, ...request });
-  await lease.save(1, { ...settings, ...request } as Loose);
-  await lease.release();
+it.each<[string, (lockd: Loose) => unknown]>([
+  ["delayMs", (l) => defineQueue(l, "q").enqueue({}, { delay: 1 })],
+  ["workers", (l) => defineQueue(l, "q").work(work, { worker: 2 })],
+  ["releaseSessions", (l) => l.close({ releaseSession: true })],
+  ["timeoutMs", (l) => l.tc.islands({ timeout: 1 })],
+  ["namespace", () => openTestLockd({ namespce: "a" } as Loose)],
+  ["mode", () => parseSelector("/a=1", { mod: "or" })],
+  ["now", () => matchSelector({}, {}, { nowMs: 1 })],
+  ["files", () => parseMutations("/a=1", { now: new Date(), file: "allow" })],
+  ["bytesMax", () => applyMutations("{}", [], { byteMax: 1 }).next()],
+])("a misspelt %s is refused too", async (option, mistake) => {
+  await expect(Promise.try(mistake, sessionFixture().client)).rejects.toThrow(
+    `did you mean ${option}`,
+  );
 });
 
-it("what may be meant as written works, with one warning", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
+it("an option that would be overridden is refused", async () => {
+  const queue = defineQueue(sessionFixture().client, "q");
+  expect(() => queue.work(work, { namespace: "n" })).toThrow("defineQueue sets a job's namespace");
+  await expect(queue.wait("id", { namespace: "n" })).rejects.toThrow("defineQueue sets");
+  await expect(openTestLockd({ store: "disk:///x" } as Loose)).rejects.toThrow("its own store");
+});
+
+it("options may be absent, undefined or inherited", async () => {
   const client: Loose = sessionFixture().client;
-  for (const failure of [new Error("no"), undefined]) {
-    const lease = await client.acquire({ ...request, retries: 3 }, false);
-    await lease.save(failure ? "discarded" : "kept");
-    await lease.release({ rollback: failure });
-  }
+  const lease = await client.acquire({ ...request, waitMs: undefined }, false);
+  await lease.save("kept");
+  await lease.release({ rollback: undefined });
   expect(await [request.key, request.key].map(client.load).at(1)).toBe("kept");
   expect(await client.acquire(Object.create(request), {})).toMatchObject({ owner: "w1" });
-  expect(warn.mock.calls.map(([text]) => text)).toEqual([
-    expect.stringContaining('"retries"'),
-    expect.stringContaining("rollback"),
-  ]);
 });
 
 describe.each(["inline", "never", "first"] as const)("the stack, with wire: %s", (wire) => {

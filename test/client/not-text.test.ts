@@ -38,6 +38,7 @@ describe.each(["embedded", "http", "websocket"] as const)("%s", (wire) => {
     await store(lockd);
     for (const read of [
       () => lockd.load("k"),
+      () => lockd.modify("k", (state) => state),
       () => lockd.withLease("k", (lease) => lease.load()),
       () => lockd.get("k").then((state) => state.text()),
       () =>

@@ -35,7 +35,10 @@ test.each<[string, (lockd: Lockd) => Promise<unknown>]>([
   [
     "a transaction",
     (lockd) =>
-      lockd.transaction((tx) => tx.enqueue("q", "x", nulls(enqueueOptions)), nulls(ofCall)),
+      lockd.transaction(
+        (tx) => tx.enqueue("q", "x", nulls(enqueueOptions)),
+        nulls("signal timeoutMs ttlMs"),
+      ),
   ],
   [
     "a batch in a transaction",

@@ -4,12 +4,11 @@
  */
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { queryIn } from "../../src/features/sql/client/postgres/handles.ts";
 import { postgresResourceManager } from "../../src/features/sql/client/postgres/resource-manager.ts";
 import * as library from "../../src/index.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
-import { until } from "../support/until.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: calls that no compiler would let through
 type Loose = any;
@@ -19,10 +18,17 @@ let count = 0;
 const newName = (): string => `name-${++count}`;
 const object = { a: 1 };
 const notText = [17, 0, true, object, [17], 17n];
-/** These only get a warning, because a request leaves them out. */
+/** A request would leave these out. */
 const droppedByJson = [Number.NaN, () => {}, new Date(Number.NaN)];
 const notDecimal = [true, object, [], new Date(0), () => {}];
-const notAttributes = [new Date(0), 17n];
+const notAttributes = [
+  new Date(0),
+  17n,
+  Infinity,
+  () => {},
+  Promise.resolve(object),
+  new Map([[1, 2]]),
+];
 const anything = [17, true, object, [17]];
 const daily = { cron: "@daily", queue: "q" };
 
@@ -60,27 +66,20 @@ const trials: readonly Trial[] = [
   {
     name: "queue-signatures: dedupeKey",
     call: (lockd, dedupeKey) => lockd.enqueue("q", "x", { dedupeKey }),
-    refused: notText,
-    accepted: [null, false, "", ...droppedByJson],
+    refused: [...notText, ...droppedByJson, new Date(0)],
+    accepted: [null, false, ""],
   },
   {
     name: "queue-signatures: dedupeKey of one message of many",
     call: (lockd, dedupeKey) => lockd.enqueueMany("q", [{ payload: "x", dedupeKey }]),
-    refused: notText,
-    accepted: [null, false, ...droppedByJson],
+    refused: [...notText, ...droppedByJson],
+    accepted: [null, false],
   },
   {
     name: "queue-signatures: attributes",
     call: (lockd, attributes) => lockd.enqueue("q", "x", { attributes }),
     refused: [17, true, [17], ...notAttributes],
-    accepted: [
-      null,
-      object,
-      Promise.resolve(object),
-      new Map(),
-      Object.create(null),
-      { toJSON: () => object },
-    ],
+    accepted: [null, object, new Map(), Object.create(null), { toJSON: () => object }],
   },
   {
     name: "queue-signatures: error",
@@ -220,8 +219,8 @@ const trials: readonly Trial[] = [
   {
     name: "observation-calls: fromVersion",
     call: firstEvent,
-    refused: notDecimal,
-    accepted: [null, false, 17, "17", 17n],
+    refused: [false, ...notDecimal],
+    accepted: [null, 17, "17", 17n],
   },
   {
     name: "index: endpoints",
@@ -282,64 +281,15 @@ describe.each<[string, (options: object) => Loose]>([
     });
   });
 
-  test("an object that JSON makes a string of is that dedupe key", async () => {
-    const [lockd, queue] = [await open(), newName()];
-    await lockd.enqueue(queue, "x", { dedupeKey: new Date(0) });
-    const again = await lockd.enqueue(queue, "x", { dedupeKey: "1970-01-01T00:00:00.000Z" });
-    expect(again.duplicate).toBe(true);
-  });
-
-  test("NaN is no dedupe key", async () => {
-    const [lockd, queue] = [await open(), newName()];
-    await lockd.enqueue(queue, "x", { dedupeKey: Number.NaN });
-    expect((await lockd.enqueue(queue, "x", { dedupeKey: Number.NaN })).duplicate).toBeFalsy();
-  });
-
   test("a bigint as ifVersion is a condition", async () => {
     const saving = underLease(await open(), (lease) => lease.save(2, { ifVersion: 7n }));
     await expect(saving).rejects.toMatchObject({ code: "version_conflict" });
   });
 
-  test.each([17, true, false, object])(
-    "a logger of %o is a warning, and no logger",
-    async (logger) => {
-      const emitted = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-      onTestFinished(() => emitted.mockRestore());
-      const lockd = await open({ logger });
-      await lockd.schedules.add(newName(), { cron: "0 0 */2 * 1", queue: "q" });
-      expect(emitted.mock.calls.map(([text]) => text)).toEqual([
-        expect.stringContaining("logger must be an object with the methods debug and warn"),
-        expect.stringContaining("cron"),
-      ]);
-    },
-  );
-
-  test("a handler keeps the other methods of a logger that cannot warn", async () => {
-    const logger = { info: vi.fn() };
-    const [lockd, queue] = [await open({ logger }), newName()];
-    await lockd.enqueue(queue, "x");
-    startConsumers(lockd, [{ queue, handler: (context: Loose) => context.logger.info("done") }]);
-    await until(() => logger.info.mock.calls.length > 0);
+  test.each([17, true, false, object])("a logger of %o is refused", async (logger) => {
+    await expect(open({ logger })).rejects.toThrow("logger must be an object with the method warn");
   });
 });
-
-test("a Map as attributes is a warning, and its job is sent", async () => {
-  const emitted = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => emitted.mockRestore());
-  await using lockd = await openLockd({ store: "mem://" });
-  await lockd.enqueue("q", "x", { attributes: new Map([["a", 1]]) });
-  expect(String(emitted.mock.calls)).toContain("attributes must be a plain object");
-});
-
-test.each([Infinity, function build() {}])(
-  "a server gets a job without attributes %o",
-  async (attributes) => {
-    await using lockd = createClient({ endpoints: server.url, ...remote });
-    const queue = newName();
-    await lockd.enqueue(queue, "x", { attributes });
-    expect((await lockd.dequeue(queue, { owner: "w" })).attributes).toEqual({});
-  },
-);
 
 test("the sentence names the element of an array that is no string", () => {
   expect(() => createClient({ endpoints: [server.url, undefined] })).toThrow(

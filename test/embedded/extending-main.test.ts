@@ -23,7 +23,8 @@ const quietMs = 1_600;
 
 test("the thread catches up from a checkpoint", async (context) => {
   const database = await freshDatabase(context);
-  const lockd = await openLockd({ ...patient, store: database.url });
+  const { httpTimeoutMs: _, ...limits } = patient;
+  const lockd = await openLockd({ ...limits, store: database.url });
   onTestFinished(() => lockd.close());
   // Only the thread goes through the proxy.
   const proxy = await TcpProxy.before(database.url);

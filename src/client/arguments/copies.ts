@@ -4,7 +4,7 @@
  */
 import { JsonText } from "../../api/json-text.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { isDroppedByJson, isJsonPayload, isObject, type Options } from "./argument-checks.ts";
+import { isJsonPayload, isObject, type Options } from "./argument-checks.ts";
 
 /** A shallow copy of a plain object. An instance may have getters, and stays as it is. */
 export function copyOfOptions<Value>(value: Value): Value {
@@ -58,13 +58,6 @@ export function copyOfJson<Value>(value: Value): Value {
   if (typeof value !== "object" || value === null || value instanceof JsonText) return value;
   const copy: unknown = orUndefined(() => JSON.parse(JSON.stringify(value)));
   return typeof copy === "object" && copy !== null ? (copy as Value) : value;
-}
-
-/** A dedupe key as a server receives it: an object, such as a Date, becomes its JSON string. */
-export function copyOfDedupeKey(key: string | false | undefined): string | undefined {
-  if (typeof key === "string" || key === undefined) return key;
-  if (key === false || isDroppedByJson(key)) return undefined;
-  return isObject(key) ? JSON.parse(JSON.stringify(key)) : key;
 }
 
 /** A copy of bytes. Any other body is immutable, or is read while it is sent. */

@@ -1,8 +1,7 @@
 /** Converts the bodies that programs pass (text, bytes, streams, functions) for the transports. */
 import { isReplayable, type ReplayableBody } from "../../api/bodies.ts";
-import { failure, LockdConfigError } from "../../api/errors.ts";
+import { LockdConfigError } from "../../api/errors.ts";
 import type { BodyIn } from "../../api/lockd.ts";
-import { NotText, toUtf8 } from "../../platform/bytes/text-encoding.ts";
 import { type SpooledBody, spoolBody } from "../../platform/files/body-spool.ts";
 import { describeFailure } from "../../platform/text.ts";
 import { invalidOption } from "../arguments/argument-checks.ts";
@@ -48,15 +47,6 @@ export function jsonBody(value: unknown, destination?: Destination): Uint8Array 
   if (typeof text !== "string") throw invalidOption("a value without JSON form cannot be saved");
   if (destination !== undefined) warnOfLostData(value, text, destination);
   return Buffer.from(text);
-}
-
-/** Converts JSON that has a byte-order mark to plain UTF-8. @throws invalid_body */
-export function plainJsonBytes(bytes: Uint8Array): Uint8Array {
-  try {
-    return toUtf8(bytes, "the document");
-  } catch (error) {
-    throw error instanceof NotText ? failure("invalid_body", error.message) : error;
-  }
 }
 
 function replayableFrom(

@@ -4,7 +4,6 @@ import { escapeControls } from "../../api/control-characters.ts";
 import { LockdConfigError } from "../../api/errors.ts";
 import type { CommonOptions, Complete } from "../../platform/client-ports.ts";
 import { type TraceContextSource, usesOpenTelemetry } from "../../platform/trace-context.ts";
-import { canWarn, isObject } from "../arguments/argument-checks.ts";
 import { type ResolvedCommonOptions, resolveCommonOptions, timeLimit } from "./common-options.ts";
 import type { Mutator } from "./mutator.ts";
 
@@ -64,16 +63,6 @@ export type ResolvedSessionOptions = Complete<SessionOptions> &
 
 export const silentLogger: ClientLogger = { debug() {}, warn() {} };
 
-/**
- * A logger without `warn` counts as none. An object keeps its other methods, because handlers get
- * it in their context.
- */
-export function usableLogger(logger: ClientLogger | undefined): ClientLogger {
-  if (canWarn(logger)) return logger as ClientLogger;
-  if (!isObject(logger)) return silentLogger;
-  return Object.create(logger, { warn: { value: silentLogger.warn } });
-}
-
 /** @throws LockdConfigError for values that make no sense */
 export function resolveSessionOptions(
   options: SessionOptions & TransportInfo,
@@ -92,7 +81,7 @@ export function resolveSessionOptions(
     namespace: checkedNamespace(options.namespace ?? "default"),
     drainAware: options.drainAware ?? true,
     errorDetails: options.errorDetails ?? true,
-    logger: usableLogger(options.logger),
+    logger: options.logger ?? silentLogger,
   };
 }
 
@@ -102,9 +91,8 @@ export function warnProgram(
   event: string,
   message: string,
 ): void {
-  const usable = usableLogger(logger);
-  if (usable.warn === silentLogger.warn) process.emitWarning(message, "LockdWarning");
-  else usable.warn(event, { message });
+  if (!logger || logger.warn === silentLogger.warn) process.emitWarning(message, "LockdWarning");
+  else logger.warn(event, { message });
 }
 
 /** By the options of each client, which its leases and messages have too. */

@@ -6,6 +6,7 @@ import { reasonOf } from "../../api/usage-error.ts";
 import { NotText } from "../../platform/bytes/text-encoding.ts";
 import { checkArguments, invalidOption } from "../arguments/argument-checks.ts";
 import { atCaller } from "../arguments/checked-calls.ts";
+import { callOptions } from "../calls/call-options.ts";
 import { type ClientBase, checkClient } from "../calls/client-base.ts";
 import { isFirstWarning, warnProgram } from "../calls/client-options.ts";
 import { type Destination, pathText, warnOfLostData } from "../calls/lost-data.ts";
@@ -62,7 +63,12 @@ export function defineQueue<Payload, Result = unknown, Input = Payload>(
     ...producer(definition, client),
     in: ((target: object, transaction?: unknown) =>
       producerIn(definition, target, transaction)) as Queue<unknown>["in"],
-    wait: (messageId, call) => client.queues.wait(name, messageId, { ...call, namespace }),
+    wait: async (messageId, call) =>
+      await client.queues.wait(
+        name,
+        messageId,
+        withFixed("wait", callOptions(call || undefined), { namespace }),
+      ),
     work(run, workOptions) {
       if (typeof run !== "function") throw invalidOption("work(handler, options?) needs a handler");
       const handler = async (context: ConsumerContext) => {
@@ -71,11 +77,20 @@ export function defineQueue<Payload, Result = unknown, Input = Payload>(
         return await run(Object.assign(context, { payload }) as Parameters<typeof run>[0]);
       };
       const { signal, ...consumer } = workOptions ?? {};
-      const config = { ...(consumer as object), queue: name, namespace, handler };
+      const config = withFixed("work", consumer as object, { queue: name, namespace, handler });
       return startConsumers(client, [config], { signal });
     },
   };
   return queue as Queue<Payload, Result, Input>;
+}
+
+/** Adds the options that the queue sets itself. @throws LockdConfigError for another value */
+function withFixed<Fixed extends object>(method: string, options: object, fixed: Fixed): Fixed {
+  for (const [name, value] of Object.entries(fixed)) {
+    if ((Reflect.get(options, name) ?? value) === value) continue;
+    throw invalidOption(`${method}: defineQueue sets a job's ${name}`);
+  }
+  return { ...options, ...fixed };
 }
 
 function checkedDefinition(

@@ -9,9 +9,10 @@ import type {
   UpdateRequest,
 } from "../../api/lockd.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
+import { toUtf8 } from "../../platform/bytes/text-encoding.ts";
 import { checkCalls } from "../arguments/checked-calls.ts";
 import { copyOfBody } from "../arguments/copies.ts";
-import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "../calls/body-input.ts";
+import { jsonBody, oneShotBody, replayableBody } from "../calls/body-input.ts";
 import { callOptions } from "../calls/call-options.ts";
 import type { BodyInput, Call } from "../calls/call-types.ts";
 import { warnOfMistakes } from "../calls/client-options.ts";
@@ -328,7 +329,9 @@ async function withReplayableBody<T>(
     const { expectedBytes, expectedSha256 } = callOptions(options);
     const isAnnounced = expectedBytes !== undefined || expectedSha256 !== undefined;
     const bytes = replayable.body;
-    return await send(bytes instanceof Uint8Array && !isAnnounced ? plainJsonBytes(bytes) : bytes);
+    return await send(
+      bytes instanceof Uint8Array && !isAnnounced ? toUtf8(bytes, "the state") : bytes,
+    );
   } finally {
     await replayable.dispose();
   }

@@ -10,7 +10,7 @@ import {
   isJsonPayload,
   isObject,
 } from "../arguments/argument-checks.ts";
-import { copyOfBody, copyOfDedupeKey, copyOfJson } from "../arguments/copies.ts";
+import { copyOfBody, copyOfJson } from "../arguments/copies.ts";
 import { jsonBody, streamedBody } from "../calls/body-input.ts";
 import { callOptions, isStreamLost, positiveMs } from "../calls/call-options.ts";
 import type { BodyInput, CallOptions, InNamespace } from "../calls/call-types.ts";
@@ -343,7 +343,7 @@ function checkedEnqueue(
     ttlMs: wholeMs("ttlMs", options.ttlMs),
     payloadContentType: contentType,
     maxDeliveries: maxDeliveries === 0 ? undefined : maxDeliveries,
-    dedupeKey: copyOfDedupeKey(dedupeKey),
+    dedupeKey: dedupeKey === false ? undefined : dedupeKey,
     dedupeWindowMs: wholeMs("dedupeWindowMs", options.dedupeWindowMs),
   };
 }

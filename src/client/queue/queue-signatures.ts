@@ -86,7 +86,8 @@ export const messageSignatures = {
   extend: [extend],
 } as const satisfies Signatures<QueueMessage, "close">;
 
-const deadLetterParameters = [queue, ["choice", "object"], namespaceParameter] as const;
+const choice = ["choice", { messageId: "text", all: "flag" }] as const;
+const choiceParameters = [queue, choice, namespaceParameter] as const;
 const ids = ["ids", "object"] as const;
 
 export const queueAdminSignatures = {
@@ -97,15 +98,15 @@ export const queueAdminSignatures = {
   setKeep: [queue, ["keepMs", "any"], namespaceParameter],
   cancel: [queue, ["messageId", "text"], namespaceParameter],
   cancelUnique: [queue, ["unique", "text"], namespaceParameter],
-  retry: [queue, ["choice", "object"], namespaceParameter],
+  retry: choiceParameters,
   purgeMessages: [queue, ["options?", { dryRun: "flag", finished: "flag", ...inNamespace }]],
   pause: [queue, namespaceParameter],
   resume: [queue, namespaceParameter],
   setRate: [queue, ["rate", "text"], namespaceParameter],
   deadLetters: [queue, namespaceParameter],
   deadLetter: [queue, ["messageId", "text"], namespaceParameter],
-  redrive: deadLetterParameters,
-  purge: deadLetterParameters,
+  redrive: choiceParameters,
+  purge: choiceParameters,
   ack: [ids, ["options?", { stateEtag: "text", result: "any", ...call }]],
   nack: [ids, nack],
   extend: [ids, extend],

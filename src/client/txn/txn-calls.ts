@@ -24,6 +24,7 @@ import type {
 } from "./txn-types.ts";
 
 const decisionParameters = [["decision", "object"], callParameter] as const;
+const listOptions = { state: "text", inDoubt: "flag", cursor: "text", limit: "number" } as const;
 const ofTxn = [["txnId", "text"], callParameter] as const;
 
 export const txnSignatures = {
@@ -35,7 +36,7 @@ export const txnSignatures = {
   resolve: decisionParameters,
   replay: ofTxn,
   explain: ofTxn,
-  list: [["request?", "object"], callParameter],
+  list: [["request?", listOptions], callParameter],
 } as const satisfies Signatures<TxnApi>;
 
 /** `client.txn`: the calls on transactions that are known by their ids. */

@@ -2,7 +2,7 @@
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import type { ScheduleDefinition } from "../../api/schedules.ts";
-import { earliestLocalTime, instantsOf, jumpOver, type OffsetAt, offsetsOf } from "./time-zone.ts";
+import { checkedZone, earliestLocalTime, instantsOf, jumpOver, offsetAt } from "./time-zone.ts";
 
 /**
  * Only five fields, because programs disagree on whether a sixth is the second or the year. As in
@@ -57,7 +57,7 @@ export async function loadCron(): Promise<NextOccurrence> {
   return ({ cron, timeZone }, afterMs) => {
     const wrong = (why: string) =>
       failure("invalid_schedule", `cron expression "${shown(cron)}" ${why}; ${example}`);
-    const offsetAt = offsetsOf(timeZone);
+    const zone = checkedZone(timeZone);
     const words = cron.split(" ").filter(Boolean);
     if (words.length !== fields.length && !nicknames.includes(cron)) {
       if (cron.startsWith("@")) throw wrong(`is none of ${nicknames.join(", ")}`);
@@ -85,7 +85,7 @@ export async function loadCron(): Promise<NextOccurrence> {
       if (next === null) throw wrong("never matches: its months have no such day");
       return next.getTime();
     };
-    const nextMs = nextInZone({ nextLocal, isFixedTime }, offsetAt, afterMs);
+    const nextMs = nextInZone({ nextLocal, isFixedTime }, zone, afterMs);
     if (nextMs === undefined) throw wrong(`never matches: ${timeZone} skips all of its times`);
     return nextMs;
   };
@@ -99,19 +99,19 @@ interface LocalTimes {
 
 function nextInZone(
   { nextLocal, isFixedTime }: LocalTimes,
-  offsetAt: OffsetAt,
+  zone: string,
   afterMs: number,
 ): number | undefined {
-  let localMs = earliestLocalTime(offsetAt, afterMs);
+  let localMs = earliestLocalTime(zone, afterMs);
   // The second pass of a doubled time comes after the first pass of later ones.
   let repeatedMs = Number.POSITIVE_INFINITY;
   for (let jumps = 0; jumps < jumpsMax;) {
     localMs = nextLocal(localMs);
-    const [firstMs, secondMs] = instantsOf(offsetAt, localMs);
+    const [firstMs, secondMs] = instantsOf(zone, localMs);
     if (firstMs === undefined) {
-      const jumpMs = jumpOver(offsetAt, localMs);
+      const jumpMs = jumpOver(zone, localMs);
       if (isFixedTime && jumpMs > afterMs) return jumpMs;
-      localMs = jumpMs + offsetAt(jumpMs) - 1;
+      localMs = jumpMs + offsetAt(zone, jumpMs) - 1;
       jumps += 1;
     } else if (firstMs > afterMs) return Math.min(firstMs, repeatedMs);
     else if (!isFixedTime && secondMs !== undefined && secondMs > afterMs) {

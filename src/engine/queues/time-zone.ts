@@ -10,17 +10,14 @@ import { orUndefined } from "../../api/or-undefined.ts";
 /** More than any zone's offset, and less than half the time between two of its changes. */
 const dayMs = 86_400_000;
 
-/** Milliseconds by which a zone is ahead of UTC at an instant. */
-export type OffsetAt = (atMs: number) => number;
-
 /**
- * Refuses abbreviations and offsets: `BST` would mean Bangladesh, and `EST` has no summer time.
- * @throws invalid_schedule
+ * The name under which Temporal knows a zone. Refuses abbreviations and offsets: `BST` would mean
+ * Bangladesh, and `EST` has no summer time. @throws invalid_schedule
  */
-export function offsetsOf(timeZone: string): OffsetAt {
-  const epoch = orUndefined(() => new Temporal.ZonedDateTime(0n, currentName(timeZone)));
-  if (epoch === undefined || !/^(utc$|[a-z]+\/)/i.test(timeZone)) throw unknownZone(timeZone);
-  return (atMs) => epoch.add({ milliseconds: Math.floor(atMs) }).offsetNanoseconds / 1e6;
+export function checkedZone(timeZone: string): string {
+  const zone = orUndefined(() => inZone(currentName(timeZone), 0).timeZoneId);
+  if (zone === undefined || !/^(utc$|[a-z]+\/)/i.test(timeZone)) throw unknownZone(timeZone);
+  return zone;
 }
 
 /** North America's zones with summer time, from 4 hours behind UTC to 9. */
@@ -42,25 +39,27 @@ function unknownZone(timeZone: string): Error {
   return failure("invalid_schedule", `time zone "${shown(timeZone)}" is unknown; ${advice}`);
 }
 
+function inZone(zone: string, atMs: number): Temporal.ZonedDateTime {
+  return Temporal.Instant.fromEpochMilliseconds(Math.floor(atMs)).toZonedDateTimeISO(zone);
+}
+
+/** Milliseconds by which a zone is ahead of UTC at an instant. */
+export function offsetAt(zone: string, atMs: number): number {
+  return inZone(zone, atMs).offsetNanoseconds / 1e6;
+}
+
 /** No local time after `atMs` is earlier than this, even if the clocks are about to go back. */
-export function earliestLocalTime(offsetAt: OffsetAt, atMs: number): number {
-  return atMs + Math.min(offsetAt(atMs), offsetAt(atMs + dayMs));
+export function earliestLocalTime(zone: string, atMs: number): number {
+  return atMs + Math.min(offsetAt(zone, atMs), offsetAt(zone, atMs + dayMs));
 }
 
 /** When the zone shows a local time, in order: once, twice, or never if its clocks skip it. */
-export function instantsOf(offsetAt: OffsetAt, localMs: number): number[] {
-  const offsets = new Set([offsetAt(localMs - dayMs), offsetAt(localMs + dayMs)]);
-  return [...offsets].map((ms) => localMs - ms).filter((atMs) => atMs + offsetAt(atMs) === localMs);
+export function instantsOf(zone: string, localMs: number): number[] {
+  const offsets = new Set([offsetAt(zone, localMs - dayMs), offsetAt(zone, localMs + dayMs)]);
+  return [...offsets].map((ms) => localMs - ms).filter((ms) => ms + offsetAt(zone, ms) === localMs);
 }
 
 /** When the clocks jump over a local time that they skip. */
-export function jumpOver(offsetAt: OffsetAt, localMs: number): number {
-  let beforeMs = localMs - dayMs;
-  let afterMs = localMs + dayMs;
-  while (afterMs - beforeMs > 1) {
-    const middleMs = Math.floor((beforeMs + afterMs) / 2);
-    if (middleMs + offsetAt(middleMs) < localMs) beforeMs = middleMs;
-    else afterMs = middleMs;
-  }
-  return afterMs;
+export function jumpOver(zone: string, localMs: number): number {
+  return inZone(zone, localMs - dayMs).getTimeZoneTransition("next")?.epochMilliseconds as number;
 }

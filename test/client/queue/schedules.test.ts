@@ -30,7 +30,7 @@ test.each([
   [{ payload: Buffer.from("x") }, "payload must be a string"],
   [{ payload: { id: 1n } }, "has no JSON form"],
   [{ timezone: "Europe/Berlin" }, "did you mean timeZone"],
-  [{ tz: "Europe/Berlin" }, "did you mean timeZone"],
+  [{ tz: "Europe/Berlin" }, "the options are cron, timeZone"],
 ])("%o is refused", async (options, text) => {
   const { schedules } = queueFixture().client;
   await expect(schedules.add("n", { ...nightly, ...options })).rejects.toThrow(text);

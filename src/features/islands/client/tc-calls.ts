@@ -1,9 +1,11 @@
 /** `client.tc`: the calls on the cluster of islands. */
 import type * as cluster from "../../../api/cluster.ts";
 import type * as islands from "../../../api/islands.ts";
+import { checkArguments } from "../../../client/arguments/argument-checks.ts";
 import { withoutNulls } from "../../../client/arguments/copies.ts";
 import type { Call } from "../../../client/calls/call-types.ts";
 import type { ClientBase } from "../../../client/calls/client-base.ts";
+import { callParameter } from "../../../client/calls/signatures.ts";
 
 /**
  * The cluster of islands, for operators' tools and resource managers. Times are Unix milliseconds.
@@ -37,8 +39,10 @@ interface ResourceManager {
 
 export function tcCalls(client: ClientBase): TcApi {
   const { lockd } = client;
-  const call = (options: Call | undefined) =>
-    client.transportOptions(withoutNulls(options ?? undefined));
+  const call = (options: Call | undefined) => {
+    checkArguments("tc", [callParameter], [options]);
+    return client.transportOptions(withoutNulls(options ?? undefined));
+  };
   return {
     islands: async (options) => await lockd.islands.status({}, call(options)),
     vote: async (request, options) => await lockd.islands.nameVoters(request, call(options)),

@@ -1,7 +1,7 @@
-import { jsonBody, plainJsonBytes } from "../../../client/calls/body-input.ts";
+import { jsonBody } from "../../../client/calls/body-input.ts";
 import type { OnceBody } from "../../../client/calls/call-types.ts";
 import { silentLogger, warnOfMistakes } from "../../../client/calls/client-options.ts";
-import { readText } from "../../../platform/bytes/text-encoding.ts";
+import { readText, toUtf8 } from "../../../platform/bytes/text-encoding.ts";
 import { likelyMistakes } from "../lql/likely-mistakes.ts";
 import { applyToBytes } from "../lql/mutation/apply-mutations.ts";
 import { parseAsWritten } from "../lql/mutation/parse-mutations.ts";
@@ -26,7 +26,7 @@ export class Document {
   /** @throws LockdApiError with code invalid_body for anything but one JSON object */
   constructor(json: Uint8Array | string = "{}") {
     const bytes = typeof json === "string" ? Buffer.from(json) : json;
-    this.#bytes = Buffer.from(applyToBytes(plainJsonBytes(bytes), []));
+    this.#bytes = Buffer.from(applyToBytes(toUtf8(bytes, "the document"), []));
   }
 
   /** Reads a one-shot body to its end; a state that does not exist gives an empty document. */

@@ -2,8 +2,7 @@
 
 import type { BodyOut } from "../../../api/bodies.ts";
 import { pagesOf } from "../../../api/call.ts";
-import { failure, LockdConfigError } from "../../../api/errors.ts";
-import { orUndefined } from "../../../api/or-undefined.ts";
+import { LockdConfigError } from "../../../api/errors.ts";
 import type {
   NamespaceConfig as ConfigResult,
   QueryRequest as ProtocolRequest,
@@ -27,9 +26,7 @@ import { secondsOrNone } from "../../../client/queue/queue-admin.ts";
 import { QueueCalls } from "../../../client/queue/queue-calls.ts";
 import { closeWhenForgotten } from "../../../platform/close-when-forgotten.ts";
 import { likelyMistakes } from "../lql/likely-mistakes.ts";
-import { checkSelector } from "../lql/selector/check-selector.ts";
 import { parseSelector } from "../lql/selector/parse-selector.ts";
-import { selectorExample } from "../lql/selector/selector.ts";
 import type {
   DocumentRows,
   KeysResult,
@@ -144,10 +141,6 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
     if (lql !== undefined && selector !== undefined) {
       throw new LockdConfigError("invalid_option", "give lql or selector, not both");
     }
-    if ((lql ?? selector) === undefined && isSelector(request)) {
-      const problem = "a condition outside the option selector would find every key";
-      throw failure("invalid_selector", `${problem}; write { selector: ${selectorExample} }`);
-    }
     const parsed = lql === undefined ? copyOfTree(selector) : parseSelector(lql);
     const texts = lql === undefined ? [] : [lql];
     warnOfMistakes(this.options, likelyMistakes({ selector: parsed, texts }));
@@ -161,11 +154,6 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
       fields: copyOfTree(fields),
     };
   }
-}
-
-/** Programs spread their own settings into options, so a name such as `prefix` is not enough. */
-function isSelector(request: QueryRequest): boolean {
-  return orUndefined(() => checkSelector(request).root.kind !== "all") === true;
 }
 
 function keysResult({ namespace, keys, cursor, indexSeq, metadata }: QueryKeys): KeysResult {

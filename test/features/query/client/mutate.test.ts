@@ -63,12 +63,8 @@ describe("likely mistakes", () => {
   it("a selector in the place of a query's options is refused", async () => {
     const { client } = warned();
     const misplaced = { limit: 5, eq: { field: "/status", value: "done" } };
-    await expect(client.query(misplaced)).rejects.toThrow("write { selector:");
-    await expect(client.queryAll(misplaced)[Symbol.asyncIterator]().next()).rejects.toThrow(
-      "write { selector:",
-    );
-    const withSettings = { limit: 5, prefix: "shop" };
-    expect((await client.query(withSettings)).keys).toEqual([]);
+    await expect(client.query(misplaced)).rejects.toThrow('unknown option "eq"');
+    expect(() => client.queryAll(misplaced)).toThrow('unknown option "eq"');
   });
 
   it("documents warn once in a process", () => {

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { describe, expect, it } from "vitest";
-import { matchSelector } from "../../../../src/features/query/lql/match/compile-selector.ts";
+import { matchSelector } from "../../../../src/features/query/client/lql-functions.ts";
 import { checkSelector } from "../../../../src/features/query/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../../src/features/query/lql/selector/parse-selector.ts";
 

@@ -1,8 +1,6 @@
 import { describe, expect, it, test } from "vitest";
-import {
-  compileSelector,
-  matchSelector,
-} from "../../../../src/features/query/lql/match/compile-selector.ts";
+import { matchSelector } from "../../../../src/features/query/client/lql-functions.ts";
+import { compileSelector } from "../../../../src/features/query/lql/match/compile-selector.ts";
 import { checkSelector } from "../../../../src/features/query/lql/selector/check-selector.ts";
 import { parseSelector } from "../../../../src/features/query/lql/selector/parse-selector.ts";
 import { parseKeepingDigits } from "../../../../src/features/query/platform/json/parse-keeping-digits.ts";

@@ -1,7 +1,6 @@
 /** Compiles a selector into a matcher that tests documents without parsing them. */
 import { ChunkedInput } from "../../platform/json/chunked-input.ts";
-import { checkSelector } from "../selector/check-selector.ts";
-import type { CheckedSelector, Clause, Selector } from "../selector/selector.ts";
+import type { CheckedSelector, Clause } from "../selector/selector.ts";
 import { compileClause } from "./clause-test.ts";
 import { DocumentScan, type ScanSetup } from "./document-scan.ts";
 import { Evaluation, SelectorTree } from "./evaluation.ts";
@@ -94,26 +93,6 @@ function longestText(clause: Clause): number {
   if ("value" in clause && clause.value !== undefined) texts.push(clause.value);
   const listed = ("any" in clause && clause.any) || [];
   return texts.concat(listed).reduce((longest, { length }) => Math.max(longest, length), 0);
-}
-
-/**
- * Tests whether a document matches a selector, with the same result as a query. The document is an
- * object, or JSON as text or bytes; the JSON forms preserve all digits of numbers.
- *
- * @param now Unix time in milliseconds for `now`, `today` and `yesterday`; default: `Date.now()`
- * @throws LockdApiError invalid_selector
- * @example matchSelector(parseSelector("/n>=10"), { n: 12 }) // true
- */
-export function matchSelector(
-  selector: Selector,
-  document: object | Uint8Array | string,
-  { now = Date.now() }: { readonly now?: number } = {},
-): boolean {
-  const matcher = compileSelector(checkSelector(selector), { nowMs: now });
-  if (document instanceof Uint8Array) return matcher.matches(document);
-  return matcher.matches(
-    Buffer.from(typeof document === "string" ? document : JSON.stringify(document)),
-  );
 }
 
 /** Matches a document that arrives in chunks, in bounded memory. */

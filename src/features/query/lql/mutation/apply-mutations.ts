@@ -40,13 +40,7 @@ const noLengths: ArrayLengths = new Map();
 /** Levels of nesting that a document may have. */
 const depthMax = 10_000;
 
-/**
- * Applies mutations and streams the result as compact JSON. Untouched parts are copied byte for
- * byte, minus white space outside strings. Memory use does not depend on the document's size.
- *
- * @throws invalid_body if the document is not one JSON object or a mutation does not fit it;
- * document_too_large if the result exceeds `bytesMax`
- */
+/** Streams the result as compact JSON, in constant memory. @throws invalid_body, document_too_large */
 export async function* applyMutations(
   source: DocumentSource,
   mutations: readonly Mutation[],

@@ -70,14 +70,7 @@ const prefixes: Readonly<Record<string, Prefix>> = {
 };
 const prefixWord = new RegExp(String.raw`^(${prefixWords}):\s*`, "i");
 
-/**
- * Parses mutation expressions, in the order in which they apply. A string may hold several,
- * separated by commas or newlines outside quotes and braces; in an array, each element is one
- * expression. Blank expressions are ignored.
- *
- * @example parseMutations("/count++, /owner{/name=\"Ada\",rm:/old}", { now, files: "refuse" })
- * @throws LqlSyntaxError with the position of the error and the expected syntax
- */
+/** Parses mutation expressions, in the order in which they apply. @throws LqlSyntaxError */
 export function parseMutations(
   source: string | readonly string[],
   options: ParseMutationsOptions,

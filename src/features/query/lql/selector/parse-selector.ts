@@ -43,12 +43,7 @@ const joinAdvice =
   "AND, OR, && and || do not join clauses; write /a=1,/b=2 for both, " +
   "or.eq{f=/a,v=1},or.eq{f=/b,v=2} for either, or quotes around such a text";
 
-/**
- * Parses selector text into its JSON form; `{}` matches everything.
- *
- * @throws LqlSyntaxError with the position of the error and the expected syntax
- * @example parseSelector("/status=open, /n>=10")
- */
+/** Parses selector text into its JSON form; `{}` matches everything. @throws LqlSyntaxError */
 export function parseSelector(text: string, options: ParseOptions = {}): Selector {
   if (text.length > selectorTextLengthMax) {
     throw syntaxError(`a selector has at most ${selectorTextLengthMax} characters`, 0);
