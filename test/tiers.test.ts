@@ -90,8 +90,9 @@ test("CI runs every suite, chaos test, scenario, simulation and transcript", () 
     "test/transcripts/**/*.txt",
   ];
   const all = [...globSync(patterns, { cwd: root }), ...programsOf(Object.values(scripts))];
-  // This program is for real accounts. In CI, `cloud/main.test.ts` starts it on local services.
-  expect(outsideCi(all)).toEqual(["test/cloud/main.ts"]);
+  // The first is for real accounts; in CI, `cloud/main.test.ts` starts it on local services.
+  // The second needs a newer Wine than Debian 12 has.
+  expect(outsideCi(all)).toEqual(["test/cloud/main.ts", "test/windows/wine.ts"]);
 });
 
 test("CI runs every test that the guarantees cite", () => {

@@ -80,7 +80,6 @@ export function stepsOf(seed: number): Step[] {
         minutes: 3,
       },
       { command: "npm run test:ceph", minutes: 2 },
-      { command: "npm run test:wine", minutes: 3 },
       { command: "npm run test:as-macos", minutes: 6 },
     ],
     rotatedGroups.map(({ files, minutes }) => ({
