@@ -66,5 +66,5 @@ test("a removal is not called lost if its key is deleted before the release repe
     throw lostResponse();
   });
   await advancing(tested.clock, session.release());
-  expect(tested.lockd.verbs).toContain("release release describe");
+  expect(tested.lockd.verbs).toContain("release release");
 });

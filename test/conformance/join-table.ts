@@ -90,7 +90,7 @@ export async function heldDelivery(
     },
     commit: () => queues.ack(claim),
     nack: () => queues.nack(claim),
-    ackInBatch: async () => queues.ackMany?.({ queue, messages: [delivery] }),
+    ackInBatch: async () => queues.ackMany({ queue, messages: [delivery] }),
     ackNextDelivery: async () => testQueue.ack(await testQueue.take()),
     async effects(reader: LockdFixture) {
       const isGone = (await messageCount(reader, testQueue)) === 0;

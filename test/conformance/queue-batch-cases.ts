@@ -172,7 +172,7 @@ export function ackBatchCases(fixture: LockdFixture): void {
     const one = await q.take();
     const other = await q.take();
     const ack = async (...messages: (typeof one)[]) =>
-      q.queues.ackMany?.({ queue: q.queue, messages });
+      q.queues.ackMany({ queue: q.queue, messages });
     const mismatch = "queue_message_lease_mismatch";
     expect(await refusal(ack(one, { ...other, fencingToken: 9 }))).toBe(mismatch);
     expect(await ack(one, other)).toEqual({ next: [] });
@@ -188,7 +188,7 @@ export function ackBatchCases(fixture: LockdFixture): void {
     const next = [];
     for await (const first of await q.queues.subscribe({ queue: q.queue, owner: "w" })) {
       const messages = [{ ...first, next: true }];
-      next.push(...((await q.queues.ackMany?.({ queue: q.queue, messages }))?.next ?? []));
+      next.push(...(await q.queues.ackMany({ queue: q.queue, messages })).next);
       break;
     }
     expect(next).toMatchObject([{ index: 0 }]);

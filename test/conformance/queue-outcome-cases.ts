@@ -53,7 +53,7 @@ export function outcomeCases(fixture: LockdFixture): void {
         const result = new JsonText(text);
         const { messageId, leaseId, fencingToken } = delivery;
         const messages = [{ messageId, leaseId, fencingToken, result }];
-        if (isBatch && queues.ackMany) await queues.ackMany({ queue, messages });
+        if (isBatch) await queues.ackMany({ queue, messages });
         else await queues.ack({ ...identityOf(delivery), result });
         const job = await waiting;
         expect([job?.state, job?.attempts, printJson(job?.result)]).toEqual(["done", 1, text]);

@@ -108,17 +108,6 @@ test.each([
   expect(await drain(f)).toHaveLength(250);
 });
 
-test("a server without batches gets single messages, and is asked again later", async () => {
-  const f = queueFixture();
-  f.fail("enqueueMany", failure("not_found", "no such route"));
-  await f.client.enqueueMany("q", numbered(2));
-  await f.client.enqueueMany("q", numbered(2));
-  await f.clock.advance(600_000);
-  await f.client.enqueueMany("q", numbered(2));
-  expect(f.verbs()).toBe("enqueueMany enqueue enqueue enqueue enqueue enqueueMany");
-  expect(await drain(f)).toEqual(["0", "1", "0", "1", "0", "1"]);
-});
-
 test("in a transaction the messages appear at the commit", async () => {
   const f = queueFixture();
   const txnId = systemRandom().xid();

@@ -1,5 +1,6 @@
 /** A transport that a program has written. */
 import { expect, test } from "vitest";
+import { overriding } from "../../../src/conformance/program.ts";
 import { createClient, type Transport } from "../../../src/index.ts";
 import { ProbedLockd } from "../../support/probed-lockd.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -15,7 +16,8 @@ test.each([
   [{ awaitSlot: undefined, replace: undefined }, "awaitSlot, replace"],
   [{ queues: {}, schedules: undefined }, "queues.ackMany, queues.outcome, schedules.run"],
 ])("one without %j is refused at once", (without, names) => {
-  const transport: Transport = Object.assign(new ProbedLockd(testEngine().engine), without);
+  const whole: Transport = new ProbedLockd(testEngine().engine);
+  const transport = overriding(() => whole, without as Partial<Transport>);
   expect(() => createClient({ transport })).toThrow(
     expect.objectContaining({
       code: "invalid_option",

@@ -144,19 +144,19 @@ describe("a server that misbehaves", () => {
     },
   );
 
-  test("no trailers: no cursor; another mode than asked for: an error", async () => {
+  test("no end line, or another mode than asked for, is an error", async () => {
     const headers = { ...ndjson, "content-length": String(row.length) };
     const keys = { namespace: "default", keys: ["a"] };
     const odd = await serve([
       { kind: "answer", headers, body: row },
-      // The cursor is asked for with the keys of the same page.
-      { kind: "answer", body: keys },
       { kind: "answer", body: keys },
       { kind: "answer", headers: { "content-type": "application/x-ndjson" }, body: row },
     ]);
     const other = createClient({ endpoints: odd.url });
     const rows = await other.query({ return: "documents" });
-    expect([await rows.keys(), rows.cursor]).toEqual([["a"], undefined]);
+    expect(await failureOf(rows.keys())).toMatchObject({
+      code: "truncated",
+    });
     const asked = failureOf(other.query({ return: "documents" }));
     expect(await asked).toMatchObject({ code: "protocol" });
     expect(await failureOf(other.query())).toMatchObject({ code: "protocol" });

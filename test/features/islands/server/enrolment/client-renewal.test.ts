@@ -26,7 +26,7 @@ test("commands that share a bundle renew it through an island without the CA", a
   const file = await enrol("worker", 250, rights);
   chmodSync(file, 0o640);
   const before = readClient(file).leaf;
-  await until(async () => (await operator(us).clients?.({}))?.clients.length === 2);
+  await until(async () => (await operator(us).clients({})).clients.length === 2);
   const said = await Promise.all([young, file, file, file].map((one) => command(one, us)));
   expect(said.flat()).toEqual([]);
   const after = readClient(file).leaf;
@@ -35,7 +35,7 @@ test("commands that share a bundle renew it through an island without the CA", a
   expect(after.publicKey.equals(before.publicKey)).toBe(false);
   expect(statSync(file).mode & 0o777).toBe(0o640);
   await command(file, eu);
-  expect((await operator(us).clients?.({}))?.clients).toContainEqual(
+  expect((await operator(us).clients({})).clients).toContainEqual(
     expect.objectContaining({
       name: "worker",
       renewals: 1,
@@ -94,7 +94,7 @@ test("of the enrolments of a name only the newest renews, also those of 0.3.0", 
   expect(await command(unlisted, eu)).toEqual([expect.stringContaining("not in the list")]);
   expect(await command(newest, eu)).toEqual([]);
   expect([old, newest, unlisted].map(daysLeft)).toEqual([25, 365, 25]);
-  const { clients = [] } = (await operator(eu).clients?.({})) ?? {};
+  const { clients } = await operator(eu).clients({});
   expect(clients.map(({ rights }) => rights).sort()).toEqual(["default=rw", undefined]);
 
   // The clock of the issuer has gone back since.
@@ -177,7 +177,7 @@ test("the metric counts clients that stay away or come back with an old copy", a
   const away = await enrol("away", 340);
   const file = await enrol("job", 340);
   const count = async (): Promise<number | undefined> => {
-    const { clients = [], serials } = (await operator(eu).clients?.({})) ?? {};
+    const { clients, serials } = await operator(eu).clients({});
     first.expiring?.check(clients, new Set(serials), eu.clock.wallMs());
     return first.expiring?.count;
   };

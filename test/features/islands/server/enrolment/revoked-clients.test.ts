@@ -44,7 +44,7 @@ test("an empty store gets both lists back, though the issuer's file is lost", as
   rmSync(eu.at("enrolled-clients.txt"));
   const { lockd } = await eu.serve();
   await until(async () => expect((await lockd.revocations.list({})).serials).toEqual([serial]));
-  expect((await operator(eu).clients?.({}))?.clients).toMatchObject([
+  expect((await operator(eu).clients({})).clients).toMatchObject([
     { name: "laptop", serial, rights: "default=rw" },
   ]);
 });
@@ -74,7 +74,7 @@ test("a backup has the enrolled clients, unless it is of some namespaces", async
   const restored = async (namespaces: string[]) => {
     const { lockd } = await new Fleet(context).start({ store: "mem://" });
     await lockd.backups.restore({}, await first.lockd.backups.save({ namespaces }));
-    return (await lockd.revocations.clients?.({}))?.clients;
+    return (await lockd.revocations.clients({})).clients;
   };
   expect(await restored([])).toMatchObject([{ name: "laptop", rights: "default=rw" }]);
   expect(await restored(["default"])).toEqual([]);
@@ -90,14 +90,14 @@ test("a standby that enrols a client tells the owner of its store", async (conte
   await fleet.start({ bundle: issuer.at("server.pem"), listen: new URL(issuer.self).host });
   await (await machine(context, "pc")).connect(await issuer.invite("client", "pc"));
   await until(async () =>
-    expect((await lockd.revocations.clients?.({}))?.clients).toMatchObject([{ name: "pc" }]),
+    expect((await lockd.revocations.clients({})).clients).toMatchObject([{ name: "pc" }]),
   );
 });
 
 test("a malformed entry from another server stores nothing", async (context) => {
   const { eu, operator } = await twoIslands(context);
   const client = { serial: "a", name: "x", sequence: 1, renewals: 1e9 };
-  const sent = operator(eu).exchange?.({ digest: "", serials: ["b"], clients: [client] });
+  const sent = operator(eu).exchange({ digest: "", serials: ["b"], clients: [client] });
   await expect(sent).rejects.toMatchObject({ code: "invalid_body" });
-  expect(await operator(eu).clients?.({})).toEqual({ clients: [], serials: [] });
+  expect(await operator(eu).clients({})).toEqual({ clients: [], serials: [] });
 });
