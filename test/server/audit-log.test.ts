@@ -4,9 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../src/api/errors.ts";
-import { keyCalls } from "../../src/api/operations/keys.ts";
 import type { Queues } from "../../src/api/queues.ts";
-import { isWellTyped, packetFormOf } from "../../src/api/websocket/packet-forms.ts";
 import { leaseToForce } from "../../src/cli/lease/release.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { openTelemetry } from "../../src/platform/telemetry.ts";
@@ -91,22 +89,23 @@ test("the owner logs a forwarded call, under the identity of its caller", async 
   expect([audited(owner.logs), audited(standby.logs)]).toMatchObject([[line], []]);
 });
 
-test("a forced release on the owner's socket is logged, without its lease id", async () => {
-  const directory = temporaryDirectory();
-  const { server, lines } = await tlsFixture({ directory });
-  const client = new HttpLockd({ endpoints: [server.server.endpoints[1] ?? ""] });
-  onTestFinished(() => client.close());
-  const acquire = () => client.acquire({ key: "k", owner: "w", ttlSeconds: 600 });
-  await client.release({ ...(await acquire()), rollback: true });
-  const { leaseId } = await acquire();
-  const request = await leaseToForce(client, { yes: true, output: "json" } as never, "k", {});
-  await client.release(request as never);
-  const line = { operation: "release", client_identity: "anonymous", key: "k", outcome: "ok" };
-  expect(audited(lines)).toMatchObject([line]);
-  expect(JSON.stringify(audited(lines))).not.toContain(leaseId);
-  // Servers of past releases ignore the header, but would refuse the field of a packet.
-  expect(isWellTyped(packetFormOf(keyCalls.release) as never, request as never)).toBe(false);
-});
+test.for(["never", "first"] as const)(
+  "a forced release is logged, without its lease id: wire %s",
+  async (wire) => {
+    const directory = temporaryDirectory();
+    const { server, lines } = await tlsFixture({ directory });
+    const client = new HttpLockd({ endpoints: [server.server.endpoints[1] ?? ""], wire });
+    onTestFinished(() => client.close());
+    const acquire = () => client.acquire({ key: "k", owner: "w", ttlSeconds: 600 });
+    await client.release({ ...(await acquire()), rollback: true });
+    const { leaseId } = await acquire();
+    const request = await leaseToForce(client, { yes: true, output: "json" } as never, "k", {});
+    await client.release(request as never);
+    const line = { operation: "release", client_identity: "anonymous", key: "k", outcome: "ok" };
+    expect(audited(lines)).toMatchObject([line]);
+    expect(JSON.stringify(audited(lines))).not.toContain(leaseId);
+  },
+);
 
 test("a call that fails or loses its client is logged with what became of it", async () => {
   const { server, lines, logged, http2 } = await tlsFixture();

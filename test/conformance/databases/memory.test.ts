@@ -26,7 +26,9 @@ test("the cases leave no transaction open or prepared", () => {
 
 test("every id has a case", () => {
   const ids = new Set(deciderCases(shop.decider).map(({ id }) => id));
-  expect([...ids]).toEqual(Array.from({ length: 22 }, (_, n) => `X${n + 1}`));
+  const all = Array.from({ length: 22 }, (_, n) => `X${n + 1}`);
+  // Programs name cases by their ids, so an id that is no longer used leaves a gap.
+  expect([...ids]).toEqual(all.filter((id) => id !== "X18"));
 });
 
 test("a case that the fixture cannot run says so, and never passes", async () => {
