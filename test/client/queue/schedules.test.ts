@@ -26,7 +26,7 @@ test("a program runs a schedule now, and sees that job as its last", async () =>
 
 test.each([
   [{ ttlMs: -1 }, "ttlMs"],
-  [{ attributes: [1] as never }, "attributes must be a JSON object"],
+  [{ attributes: [1] as never }, "attributes must be a plain object"],
   [{ payload: Buffer.from("x") }, "payload must be a string"],
   [{ payload: { id: 1n } }, "has no JSON form"],
   [{ timezone: "Europe/Berlin" }, "did you mean timeZone"],
