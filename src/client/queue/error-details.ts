@@ -79,7 +79,7 @@ function errorsOf(error: unknown): readonly unknown[] {
 /**
  * The lines of the stack of `error`, and of those causes whose frames name further places.
  * @param start an error made where the consumer was started. It stands in when no frame names the
- * program's own code: a failed `fetch` has no frames at all in some versions of Node.js.
+ * program's own code: a failed `fetch` has no frames at all.
  */
 export function stackLines(error: unknown, start?: Error): string[] {
   const lines = linesOf(error);
