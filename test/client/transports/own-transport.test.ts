@@ -17,7 +17,7 @@ test.each([
   [{ queues: {}, schedules: undefined }, "queues.ackMany, queues.outcome, schedules.run"],
 ])("one without %j is refused at once", (without, names) => {
   const whole: Transport = new ProbedLockd(testEngine().engine);
-  const transport = overriding(() => whole, without as Partial<Transport>);
+  const transport = overriding(() => whole, without as never);
   expect(() => createClient({ transport })).toThrow(
     expect.objectContaining({
       code: "invalid_option",
