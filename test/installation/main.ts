@@ -41,7 +41,8 @@ async function tryWay(user: User, { npm, source, isGlobal, scripts }: Way): Prom
   const command = isGlobal ? "lockd --version" : "npx lockd --version";
   if (source === "git" && scripts !== "") {
     const { status, stderr } = user.try(command);
-    assert.match(`${status} ${stderr}`, /^1 .* is not built; install it without --ignore-scripts/);
+    assert.equal(status, 1);
+    assert.match(stderr, /is not built; install it without --ignore-scripts/);
     return;
   }
   user.run(command);
