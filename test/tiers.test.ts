@@ -92,7 +92,9 @@ test("CI runs every suite, chaos test, scenario, simulation and transcript", () 
   const all = [...globSync(patterns, { cwd: root }), ...programsOf(Object.values(scripts))];
   // The first is for real accounts; in CI, `cloud/main.test.ts` starts it on local services.
   // The second needs a newer Wine than Debian 12 has.
-  expect(outsideCi(all)).toEqual(["test/cloud/main.ts", "test/windows/wine.ts"]);
+  // The maker of fixtures is no test, and runs once for each release.
+  const tests = all.filter((file) => file !== "test/stored-data/make/main.ts");
+  expect(outsideCi(tests)).toEqual(["test/cloud/main.ts", "test/windows/wine.ts"]);
 });
 
 test("CI runs every test that the guarantees cite", () => {

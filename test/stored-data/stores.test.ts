@@ -4,10 +4,11 @@ import path from "node:path";
 import { buffer } from "node:stream/consumers";
 import { beforeAll, describe, expect, test } from "vitest";
 import type { Lockd } from "../../src/api/lockd.ts";
+import { decodeStoreTime, storeTimeName } from "../../src/engine/store-clock/readings.ts";
 import { releases } from "../support/releases.ts";
 import { temporaryDirectory } from "../support/shared-stores.ts";
 import { bundleName, readNotes, storesOf } from "./fixture.ts";
-import { expectSamples, MachineTime, open, travelTo, unpacked } from "./opened.ts";
+import { expectSamples, MachineTime, open, recordsOf, travelTo, unpacked } from "./opened.ts";
 import { isSince } from "./samples/samples.ts";
 
 const minuteMs = 60_000;
@@ -54,6 +55,10 @@ describe.each(releases)("%s", (release) => {
 
     test("its clock goes on although the machine's is ten years behind", async () => {
       const { notes, options } = copyAfter(-decadeMs);
+      // Without a reading, the clock would follow the newest message, and so pass the second check.
+      const records = await recordsOf(options.store, options.encryption);
+      const { bytes } = records.find(({ name }) => name === storeTimeName) ?? expect.unreachable();
+      expect(decodeStoreTime(bytes)?.storeMs).toBeGreaterThan(notes.madeAtMs - 60 * minuteMs);
       const { nowUnixMs } = await open(options).observation.overview({});
       expect(nowUnixMs).toBeGreaterThan(notes.madeAtMs - 60 * minuteMs);
     });

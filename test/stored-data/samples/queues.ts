@@ -150,6 +150,8 @@ export const queueSamples = {
     async check(lockd) {
       const failed = { retrying: true, failureAttempts: 1, lastError: { message: "bad gateway" } };
       assertHas(await peek(lockd, "retrying"), failed);
+      const { queues } = await lockd.queues.list({ namespace: "default", queue: "retrying" });
+      assertHas(queues, [{ delayed: 1, retrying: 1 }]);
       assertHas(await lockd.queues.retry({ queue: "retrying", all: true }), { retried: 1 });
       const job = await takeOne(lockd, "retrying", { withState: true });
       assertHas(job, { payload: "job", attempts: 2 });
