@@ -33,6 +33,7 @@ const engine = new Engine({
   acquireBlockSeconds: 60,
 });
 const server = await startServer({
+  version: "1.2.3",
   featureRoutes: await loadFeatureRoutes(),
   lockd: engine,
   clock,

@@ -289,8 +289,8 @@ export const errorRegistry = {
     "correct the statement or its values; nothing of this transaction is committed",
   ),
   server_too_old: localFailure(
-    "the server is of a release that lacks what was asked for",
-    "upgrade the server",
+    "the server is of a release that this client no longer calls, or of the Go implementation",
+    "upgrade the server and restart it, standbys first; until then use the client of its release",
   ),
   invalid_store: misuse("the store URL is wrong", "see `lockd verify store --help`"),
   store_unusable: localUnavailable(

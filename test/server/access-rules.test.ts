@@ -21,6 +21,7 @@ const requested: string[] = [];
 
 /** Rejects everybody. There is no engine, so any use of it would throw. */
 const router = new Router({
+  version: "1.2.3",
   featureRoutes,
   lockd: undefined as unknown as ServedLockd,
   clock: new SystemClock(),

@@ -107,5 +107,6 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["POST /v1/tc/enroll", "nothing"],
     ["GET /healthz", "nothing"],
     ["GET /readyz", "nothing"],
+    ["GET /v1/x/version", "nothing"],
     ["GET /openapi.json", "nothing"],
   ];

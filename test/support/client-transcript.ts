@@ -3,11 +3,13 @@
  * response: `> answer 200 x-fencing-token=7 {"acked":true}` sets the response for the following
  * calls, and `> queues.ack {"queue":"jobs"}` is a call with its arguments.
  */
+
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { LockdError } from "../../src/api/errors.ts";
 import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { boundary, visible } from "./server-transcript.ts";
+import { withVersion } from "./version-response.ts";
 
 interface ScriptedResponse {
   readonly status: number;
@@ -53,20 +55,22 @@ export class ClientTranscript {
   }
 
   async #listen(): Promise<Server> {
-    const server = createServer(async (request, response) => {
-      const chunks: Buffer[] = [];
-      for await (const chunk of request) chunks.push(chunk);
-      const headers = request.rawHeaders
-        .flatMap((name, at, all) => (at % 2 === 0 ? [`${name}: ${all[at + 1]}`] : []))
-        .filter((line) => !/^(host|connection): /.test(line));
-      const body = Buffer.concat(chunks).toString();
-      const named = headers.join("; ").replace(/(?<=idempotency-key: )[\da-f-]{36}/, "<minted>");
-      const head = [`${request.method} ${request.url}`, named];
-      const said = [...head.flatMap(visible), ...visible(body)];
-      this.#sent.push(...said.map((line) => line.replace(boundary, "$1<boundary>")));
-      response.writeHead(this.#response.status, this.#response.headers);
-      response.end(this.#response.body);
-    });
+    const server = createServer(
+      withVersion(async (request, response) => {
+        const chunks: Buffer[] = [];
+        for await (const chunk of request) chunks.push(chunk);
+        const headers = request.rawHeaders
+          .flatMap((name, at, all) => (at % 2 === 0 ? [`${name}: ${all[at + 1]}`] : []))
+          .filter((line) => !/^(host|connection): /.test(line));
+        const body = Buffer.concat(chunks).toString();
+        const named = headers.join("; ").replace(/(?<=idempotency-key: )[\da-f-]{36}/, "<minted>");
+        const head = [`${request.method} ${request.url}`, named];
+        const said = [...head.flatMap(visible), ...visible(body)];
+        this.#sent.push(...said.map((line) => line.replace(boundary, "$1<boundary>")));
+        response.writeHead(this.#response.status, this.#response.headers);
+        response.end(this.#response.body);
+      }),
+    );
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     return server;
   }

@@ -75,6 +75,7 @@ export async function startObservedServer(
     ready: () => true,
   });
   const server = await startServer({
+    version: "1.2.3",
     featureRoutes,
     lockd: load.watch(engine),
     clock,

@@ -88,6 +88,7 @@ export async function startRealServer(options: {
       ? []
       : [{ proto: "unix" as const, path: join(directory, "lockd.sock") }];
   const server = await startServer({
+    version: "1.2.3",
     featureRoutes,
     lockd: engine,
     clock,

@@ -128,6 +128,7 @@ export async function startScriptedQueues(
     acquireBlockSeconds: 60,
   });
   const server = await startServer({
+    version: "1.2.3",
     featureRoutes,
     lockd: withQueues(engine, queues),
     clock,

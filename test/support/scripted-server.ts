@@ -6,6 +6,7 @@ import {
   type ServerResponse,
 } from "node:http";
 import type { AddressInfo } from "node:net";
+import { serverVersionMin, versionPath } from "../../src/api/versions.ts";
 
 /** What the server does with one request. */
 export type Step =
@@ -61,6 +62,9 @@ export class ScriptedServer {
   /** The response to readiness probes; it is not part of the script. */
   readiness: Step = { kind: "answer" };
   probes = 0;
+  /** The response to the question for the version; it is not part of the script either. */
+  version: Step = ok({ version: serverVersionMin });
+  versionChecks = 0;
   readonly #script: Script;
   readonly #server = createServer({ keepAliveTimeout: 60_000 });
   #arrivals: (() => void)[] = [];
@@ -111,6 +115,10 @@ export class ScriptedServer {
 
   async #play(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const url = new URL(request.url ?? "/", "http://unix");
+    if (url.pathname.endsWith(versionPath)) {
+      this.versionChecks += 1;
+      return act(this.version, request, response);
+    }
     if (url.searchParams.has("serving")) {
       this.probes += 1;
       return act(this.readiness, request, response);

@@ -43,6 +43,8 @@ export const windowDefault = 64;
 export interface Notice {
   /** In the first packet: how many calls may be open at once. */
   readonly calls_max?: number;
+  /** In the first packet: the server's version. */
+  readonly version?: string;
   /** The server is shutting down. */
   readonly draining?: true;
   /** The server starts no more calls on this connection, and closes it after the open ones. */

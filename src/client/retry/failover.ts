@@ -38,7 +38,13 @@ function endpointOrder({ call, history, current }: RuleInput): readonly string[]
 export function isEndpointFailure({ kind, serverError }: AttemptFailure): boolean {
   if (kind === "no-response") return true;
   const isCutOff = serverError?.code === "store_unavailable";
-  return isCutOff || isLeaving(serverError) || isGatewayFailure(serverError);
+  return (
+    isCutOff || isTooOld(serverError) || isLeaving(serverError) || isGatewayFailure(serverError)
+  );
+}
+
+function isTooOld(serverError: AttemptFailure["serverError"]): boolean {
+  return serverError?.code === "server_too_old";
 }
 
 /** Adds the current attempt to its round. `isFinal`: no other endpoint will be tried. */
@@ -48,10 +54,11 @@ export function withFailure(round: Round, failure: AttemptFailure, isFinal: bool
   // The caller gets the most useful failure: a response rather than a failed connection, and the
   // owner's response rather than a passive server's.
   const saysLess = failure.kind === "response" ? isPassive && !hasPassive : !isFinal;
+  const keepsOld = isPassive && isTooOld(reported?.serverError);
   return {
     remaining: remaining.slice(1),
     tried: [...tried, ...remaining.slice(0, 1)],
-    reported: saysLess && reported?.kind === "response" ? reported : failure,
+    reported: (saysLess || keepsOld) && reported?.kind === "response" ? reported : failure,
     hasPassive: hasPassive || isPassive,
     hintMs: Math.max(hintMs, failure.serverError?.retryAfterMs ?? 0),
   };
@@ -85,8 +92,11 @@ export function failOver(
   return retryAfter(pauseMs);
 }
 
-function awaitsTakeover(input: RuleInput, { hasPassive, hintMs }: Round, pauseMs: number): boolean {
+function awaitsTakeover(input: RuleInput, round: Round, pauseMs: number): boolean {
   const { call, history, current } = input;
+  const { hasPassive, hintMs, reported } = round;
+  // An old server that responds may be the owner, and then no standby takes over.
+  if (isTooOld(reported?.serverError)) return false;
   const { endpoints, failureRetries } = call.settings;
   if (!hasPassive || endpoints.length === 1 || failureRetries === 0) return false;
   if (hintMs > takeoverHintMsMax || current.isClosing || call.isImmediate) return false;

@@ -239,6 +239,7 @@ class Node {
     const { startServer } = await import("../server.ts");
     const featureRoutes = await loadFeatureRoutes();
     return await startServer({
+      version: deps.version,
       sparesLoopback: options.sparesLoopback,
       bodyIdleTimeoutMs: options.bodyIdleTimeoutMs,
       drainGraceMs: options.drainGraceMs,

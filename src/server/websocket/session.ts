@@ -84,7 +84,7 @@ class WebSocketSession implements CallSession {
     });
     const checks = setInterval(checkSilence, silenceCheckMs).unref();
     webSocket.once("close", () => clearInterval(checks));
-    this.#notify({ calls_max: callsMax });
+    this.#notify({ calls_max: callsMax, version: deps.router.version });
   }
 
   send(packet: string): void {

@@ -9,6 +9,7 @@
  * - a status such as `502`: the page of a proxy
  * - an error code of lockd, such as `waiting`
  */
+
 import { errorEntry } from "../../../src/api/error-registry.ts";
 import { Connections } from "../../../src/client/transports/http/connections.ts";
 import type { Endpoint } from "../../../src/client/transports/http/endpoints.ts";
@@ -19,6 +20,7 @@ import type {
 import { WebSocketCall } from "../../../src/client/transports/websocket/websocket-call.ts";
 import type { WebSocketTransport } from "../../../src/client/transports/websocket/websocket-transport.ts";
 import type { ClientClock } from "../../../src/platform/client-ports.ts";
+import { versionBody } from "../../support/version-response.ts";
 
 export interface Reply {
   readonly kind: string;
@@ -115,6 +117,12 @@ export class ScriptedNetwork {
 
   async #overHttp(server: string, request: OutgoingRequest, handler: ResponseHandler) {
     const name = /\w+(?=\?|$)/.exec(request.path)?.[0].replace("readyz", "probe") ?? "";
+    if (name === "version") {
+      // The scripts are about calls, so every server passes this check, even one that is down.
+      handler.onResponseStart(controller, 200, {});
+      handler.onResponseData(controller, Buffer.from(versionBody));
+      return handler.onResponseEnd(controller);
+    }
     const fail = (code: string) =>
       handler.onResponseError(controller, Object.assign(new Error(code), { code }));
     const reply = this.replyTo(server, name + detailsOf(request.body, request.headers));

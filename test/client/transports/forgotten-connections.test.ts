@@ -87,6 +87,7 @@ describe.each(["undici", "node"] as const)("over HTTP with %s", (httpLibrary) =>
 
   test("a batch whose response was dropped is stored once", async () => {
     const { engine, relay, lockd, afterDrop } = await setUp({ httpLibrary });
+    await lockd.status({ key: "k" });
     relay.decide = (direction) => (direction === "response" && !relay.faults ? "stall" : undefined);
     const messages = [{ payload: bytes }, { payload: bytes }];
     const enqueued = lockd.queues.enqueueMany({ queue: "q", messages, idempotencyKey: "once" });
@@ -97,6 +98,7 @@ describe.each(["undici", "node"] as const)("over HTTP with %s", (httpLibrary) =>
 
   test("an enqueue is not sent again after the window of its dedupe key", async () => {
     const { engine, relay, lockd, afterDrop } = await setUp({ httpLibrary });
+    await lockd.status({ key: "k" });
     relay.decide = (direction) => (direction === "response" && !relay.faults ? "stall" : undefined);
     const request = { queue: "q", dedupeKey: "once", dedupeWindowSeconds: 5 };
     const failure = failureOf(lockd.queues.enqueue(request, bytes));
@@ -155,7 +157,8 @@ describe.each(["undici", "node"] as const)("over HTTP with %s", (httpLibrary) =>
     await clock.advance(0);
     const timers = clock.scheduled;
     await clock.advance(60_000);
-    await until(() => count("response", "200 OK") === 2 && clock.scheduled === timers);
+    // The responses are to the question for the version, the subscription and a probe.
+    await until(() => count("response", "200 OK") === 3 && clock.scheduled === timers);
     expect(count("request", "/subscribe")).toBe(1);
     await engine.queues.ack(first);
     forget();

@@ -119,7 +119,13 @@ test("the calls below are those that a server serves", () => {
   const tested = new Set(operations.map(({ operation }) => operation.path));
   const others = everyRoute.map(({ operation }) => operation.path).filter((p) => !tested.has(p));
   // The enrolment makes a connection of its own, with a fixed timeout.
-  expect(others.sort()).toEqual(["/healthz", "/openapi.json", "/readyz", "/v1/tc/enroll"]);
+  expect(others.sort()).toEqual([
+    "/healthz",
+    "/openapi.json",
+    "/readyz",
+    "/v1/tc/enroll",
+    "/v1/x/version",
+  ]);
 });
 
 test.each<[string, number, HttpLockdOptions]>([

@@ -25,6 +25,7 @@ export async function startHttp2Bridge(lockd: ServedLockd) {
   const clock = new SystemClock();
   const random = systemRandom();
   const router = new Router({
+    version: "1.2.3",
     lockd,
     featureRoutes,
     clock,

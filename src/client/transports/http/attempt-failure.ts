@@ -2,7 +2,9 @@
 
 import { ownerPath } from "../../../api/endpoints.ts";
 import {
+  failure,
   type LockdApiError,
+  LockdProtocolError,
   LockdTimeoutError,
   LockdTransportError,
   NodePassiveError,
@@ -19,6 +21,7 @@ import { type AttemptResult, type TransportFault, unsentFault } from "../attempt
 import type { NamedOwner } from "./http-options.ts";
 import type { OutgoingCall } from "./outgoing-call.ts";
 import { errorOfResponse } from "./response-error.ts";
+import { WrongServer } from "./server-version.ts";
 import { TlsRefusal } from "./tls-refusal.ts";
 
 /** `result` is a fault, or a response with an error status. */
@@ -28,6 +31,16 @@ export function failureOf(
   { operation, onlyStages }: OutgoingCall,
   { correlationId }: TransportCall,
 ): AttemptFailure {
+  if ("kind" in result && result.cause instanceof WrongServer) {
+    const { code, message } = result.cause;
+    const toError = ({ outcomeUnknown }: Pick<AttemptSummary, "outcomeUnknown">) => {
+      const details = { operation, endpoint, correlationId, outcomeUnknown };
+      if (code === "protocol") return new LockdProtocolError(code, message, details);
+      return failure(code, message, details);
+    };
+    const serverError = code === "protocol" ? undefined : failure(code, message);
+    return { kind: "response", effect: "not-sent", serverError, toError };
+  }
   if ("kind" in result) {
     return {
       kind: result.cause instanceof TlsRefusal ? "tls-refusal" : "no-response",
@@ -38,7 +51,7 @@ export function failureOf(
   const serverError = serverErrorIn(result);
   return {
     kind: "response",
-    effect: effectOf(serverError, onlyStages),
+    effect: result.isOfProbe ? "not-sent" : effectOf(serverError, onlyStages),
     serverError,
     toError: ({ outcomeUnknown }) =>
       errorOfResponse(result, { operation, endpoint, correlationId, outcomeUnknown }),
@@ -67,6 +80,8 @@ export function saysToWait(result: AttemptResult): boolean {
 }
 
 export function endpointStatusOf(result: AttemptResult): EndpointStatus {
+  // Like a standby, such a server responds, but comes after those that serve.
+  if ("kind" in result && result.cause instanceof WrongServer) return "passive";
   const error = serverErrorIn(result);
   if ("kind" in result || isGatewayFailure(error)) return "failed";
   return error?.code === "node_passive" ? "passive" : "serving";
@@ -171,9 +186,7 @@ function errorOfFault(
 function reasonText(cause: unknown): string {
   if (cause instanceof AggregateError && cause.errors.length > 0) {
     // A machine without an IPv6 route always fails at that address, which explains nothing.
-    const tried = cause.errors.findLast(
-      (failure) => !/ENETUNREACH|EADDRNOTAVAIL/.test(failure?.code),
-    );
+    const tried = cause.errors.findLast((error) => !/ENETUNREACH|EADDRNOTAVAIL/.test(error?.code));
     return reasonText(tried ?? cause.errors.at(-1));
   }
   return cause instanceof Error && cause.message !== "" ? cause.message : "no reason given";

@@ -62,6 +62,8 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly onRefusal?: ((refusal: LockdApiError, waitedMs: number) => void) | undefined;
   /** Any other server at the endpoint, and this one once it is passive, counts as unreachable. */
   readonly owner?: NamedOwner | undefined;
+  /** For calls between servers, which go on while they are upgraded one by one. */
+  readonly acceptsAnyVersion?: boolean | undefined;
   /** Set by the command line. */
   readonly commandRetries?: CommandRetries | undefined;
 }
@@ -74,6 +76,7 @@ export interface ResolvedHttpOptions
     >,
     Pick<
       HttpLockdOptions,
+      | "acceptsAnyVersion"
       | "onDraining"
       | "onRefusal"
       | "traceContext"
@@ -117,6 +120,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,
     fullTimeoutMs: options.httpTimeoutMs ?? httpTimeoutMsDefault,
     backoff: { ...common.backoff, ...options.backoff },
+    acceptsAnyVersion: options.acceptsAnyVersion,
     onDraining: options.onDraining,
     onRefusal: options.onRefusal,
     logger: options.logger,

@@ -116,6 +116,10 @@ export class OutgoingCall {
     this.form = details.onlyByHttp === true ? undefined : packetFormOf(entry);
   }
 
+  get isServedByStandby(): boolean {
+    return this.#entry.standby === true;
+  }
+
   /** True if the call stages a change and does not commit it; a commit may fail after staging. */
   get onlyStages(): boolean {
     return this.#entry.stages === true && this.#request.release === undefined;

@@ -4,6 +4,7 @@ import type { Socket } from "node:net";
 import { type ClientOptions, WebSocket } from "ws";
 import { isJsonObject } from "../../../api/json-text.ts";
 import { keepsCaseHeader } from "../../../api/operations/keys.ts";
+import { isAtLeast, serverVersionMin } from "../../../api/versions.ts";
 import {
   gracefulCloseCode,
   type Notice,
@@ -218,7 +219,12 @@ export class WebSocketConnection implements CallChannel {
     this.#releaseIfIdle();
   }
 
-  #onNotice({ calls_max, draining, closing }: Notice): void {
+  #onNotice({ calls_max, version, draining, closing }: Notice): void {
+    if (this.#callsMax === 0 && !isAtLeast(String(version), serverVersionMin)) {
+      // The calls then go by HTTP, where the server is refused with its version.
+      this.destroy(new Error("the server is too old"));
+      return;
+    }
     this.#callsMax = calls_max ?? this.#callsMax;
     this.isDraining ||= draining === true;
     if (closing === true) this.#closing = "retired";

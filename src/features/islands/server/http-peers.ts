@@ -96,6 +96,7 @@ class Link {
     const transport = (role: keyof PeerCredentials) =>
       new RemoteCaller({
         wire: "never",
+        acceptsAnyVersion: true,
         endpoints: endpoint,
         credentials: credentials?.[role],
         httpTimeoutMs,

@@ -165,7 +165,7 @@ describe("acquire", () => {
     const clock = new JumpingClock({ jumpBelowMs: 6_000 });
     const a = await serve(() => failed(503, "shutdown_draining"));
     const b = await serve([granted]);
-    await httpLockdAt([a.url, b.url], { clock }).acquire(request);
+    await httpLockdAt([a.url, b.url], { clock, httpTimeoutMs: 15_000 }).acquire(request);
     expect(a.requests).toHaveLength(1);
   });
 

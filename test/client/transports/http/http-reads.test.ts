@@ -15,6 +15,7 @@ import { credentialsIn } from "../../../../src/security/client-credentials.ts";
 import { TestCa } from "../../../support/certificates.ts";
 import { JumpingClock } from "../../../support/jumping-clock.ts";
 import { failed, hang, ok, ScriptedServer } from "../../../support/scripted-server.ts";
+import { withVersion } from "../../../support/version-response.ts";
 import { failureOf, httpLockdAt, lease, serve } from "./http-fixture.ts";
 import { tlsFront } from "./tls-front.ts";
 
@@ -121,7 +122,7 @@ describe("get", () => {
   });
 
   it("takes no more from an upload's source than the server reads", async () => {
-    const server = createServer((request) => request.pause());
+    const server = createServer(withVersion((request) => request.pause()));
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     const { port } = server.address() as AddressInfo;
     const chunk = Buffer.alloc(256 * 1024, 0x20);
@@ -312,23 +313,25 @@ async function endlessServer() {
   const closed = new Promise<void>((resolve) => {
     closes = resolve;
   });
-  const server = createServer((_request, response) => {
-    response.writeHead(200, stateHeaders);
-    response.on("close", closes);
-    const fill = (): void => {
-      for (;;) {
-        written += chunk.byteLength;
-        if (!response.write(chunk)) break;
-      }
-      // Not drained for a while: the other side has stopped reading.
-      const timer = setTimeout(stalls, 300);
-      response.once("drain", () => {
-        clearTimeout(timer);
-        fill();
-      });
-    };
-    fill();
-  });
+  const server = createServer(
+    withVersion((_request, response) => {
+      response.writeHead(200, stateHeaders);
+      response.on("close", closes);
+      const fill = (): void => {
+        for (;;) {
+          written += chunk.byteLength;
+          if (!response.write(chunk)) break;
+        }
+        // Not drained for a while: the other side has stopped reading.
+        const timer = setTimeout(stalls, 300);
+        response.once("drain", () => {
+          clearTimeout(timer);
+          fill();
+        });
+      };
+      fill();
+    }),
+  );
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
   return {

@@ -3,6 +3,7 @@ import { createServer, type IncomingMessage, request, type ServerResponse } from
 import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { onTestFinished } from "vitest";
+import { versionPath } from "../../../../src/api/versions.ts";
 
 function page(response: ServerResponse, status: number, title: string): void {
   response.writeHead(status, { "content-type": "text/html", server: "nginx" });
@@ -51,7 +52,8 @@ export class MockProxy {
     const url = incoming.url?.replace(/^\/lockd/, "") ?? "";
     const body = await buffer(incoming);
     const [path = ""] = url.split("?");
-    this.requests.push({ path, body: String(body) });
+    // A question for the version stands for a call only when it keeps that call from being sent.
+    if (path !== versionPath || this.downFor > 0) this.requests.push({ path, body: String(body) });
     if (this.downFor-- > 0) return void response.destroy();
     if (this.drops === path) {
       this.drops = undefined;

@@ -59,7 +59,8 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     const line = await stallingLine((await tlsFront(server, backend.url)).url);
     const lockd = client(line.url);
     const stop = new AbortController();
-    const calls = [1, 2, 3].map(() => failureOf(lockd.status(key, { signal: stop.signal })));
+    // Other calls would share the connection that asks for the server's version.
+    const calls = [1, 2, 3].map(() => failureOf(lockd.ready({ signal: stop.signal })));
     await until(() => line.stalled.length === 3);
     stop.abort();
     await Promise.all(calls);

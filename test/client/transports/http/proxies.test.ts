@@ -284,5 +284,5 @@ test("an enqueue is not repeated once the server may have forgotten it", async (
   after.resolve();
   expect(await sending).toMatchObject({ outcomeUnknown: true });
   // The retries end while the server is still away, so none of them reaches it.
-  expect(proxy.requests.filter(({ path }) => path.endsWith("/enqueue"))).toHaveLength(3);
+  expect(proxy.requests).toHaveLength(3);
 });

@@ -5,6 +5,7 @@ import { context, propagation, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { versionPath } from "../../../../src/api/versions.ts";
 import { createClient } from "../../../../src/index.ts";
 import {
   activeTraceContext,
@@ -21,7 +22,8 @@ const seen: IncomingHttpHeaders[] = [];
 const server = createServer((request, response) => {
   seen.push(request.headers);
   response.writeHead(200, { "content-type": "application/json" });
-  response.end(JSON.stringify({ namespace: "default", key: "k", version: 0 }));
+  const description = { namespace: "default", key: "k", version: 0 };
+  response.end(JSON.stringify(request.url === versionPath ? { version: "1.2.3" } : description));
 });
 beforeAll(() => new Promise<void>((resolve) => void server.listen(0, "127.0.0.1", resolve)));
 afterAll(() => void server.close());

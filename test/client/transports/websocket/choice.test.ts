@@ -129,7 +129,7 @@ describe("a proxy in the way", () => {
     const reading = failureOf(lockd.status(key, { timeoutMs: 1_000 }));
     await clock.advance(600);
     front.cut();
-    await until(() => front.paths.length === 1);
+    await until(() => front.connections.used === 2);
     await clock.advance(400);
     expect(await reading).toBeInstanceOf(LockdTimeoutError);
   });

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
+import { versionPath } from "../../../../src/api/versions.ts";
 
 /** What a proxy does with an upgrade. */
 type Upgrading = "passes" | "refuses" | "swallows";
@@ -12,7 +13,7 @@ export class Front {
   upgrades = 0;
   /** Connections that were made, and those that have sent something. */
   readonly connections = { made: 0, used: 0 };
-  /** The paths of the HTTP requests that have passed. */
+  /** The paths of the calls that have passed over HTTP. */
   readonly paths: string[] = [];
   /** What clients have sent since the last request, as Latin-1. */
   sentOverWebSocket = "";
@@ -88,7 +89,7 @@ export class Front {
       if (isUpgrade) {
         this.upgrades += 1;
         this.#wires.push([client, server]);
-      } else if (path !== undefined) this.paths.push(path);
+      } else if (path !== undefined && path !== versionPath) this.paths.push(path);
       if (!isUpgrade || this.upgrading === "passes") server.write(chunk);
       else if (this.upgrading === "refuses") client.end("HTTP/1.1 400 Bad Request\r\n\r\n");
     });

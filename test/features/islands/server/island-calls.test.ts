@@ -49,6 +49,7 @@ let url = "";
 
 beforeAll(async () => {
   server = await startServer({
+    version: "1.2.3",
     featureRoutes,
     lockd,
     clock: new SystemClock(),

@@ -10,7 +10,7 @@ import {
   takeOverAdvice,
 } from "../../../../api/deciders.ts";
 import { normalEndpoint } from "../../../../api/endpoints.ts";
-import { errorEntry, exitCodes } from "../../../../api/error-registry.ts";
+import { errorEntry, errorRegistry, exitCodes } from "../../../../api/error-registry.ts";
 import { LockdError } from "../../../../api/errors.ts";
 import type { IslandsStatus } from "../../../../api/islands.ts";
 import type { Lockd } from "../../../../api/lockd.ts";
@@ -147,6 +147,9 @@ export function errorFinding(label: string, error: unknown): Finding {
     return failFinding("server", `${label}: ${reasonOf(error)}`, repairCommand);
   }
   const entry = errorEntry(code);
+  if (code === "server_too_old") {
+    return failFinding("server version", reasonOf(error), errorRegistry[code].next);
+  }
   if (entry?.exit === exitCodes.denied) {
     const bundleFix = reasonOf(error).includes("no client bundle found")
       ? "copy a client bundle from the server's machine, and name it with --bundle"
