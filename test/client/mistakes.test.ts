@@ -16,6 +16,7 @@ const [open, connect, consume, free]: Loose[] = [
 ];
 const {
   defineQueue,
+  parseEndpoints,
   parseSelector,
   parseMutations,
   matchSelector,
@@ -116,6 +117,7 @@ it.each<[string, (lockd: Loose) => unknown]>([
   ["releaseSessions", (l) => l.close({ releaseSession: true })],
   ["timeoutMs", (l) => l.tc.islands({ timeout: 1 })],
   ["namespace", () => openTestLockd({ namespce: "a" } as Loose)],
+  ["disableMtls", () => parseEndpoints("a", { disableMTLS: true })],
   ["mode", () => parseSelector("/a=1", { mod: "or" })],
   ["now", () => matchSelector({}, {}, { nowMs: 1 })],
   ["files", () => parseMutations("/a=1", { now: new Date(), file: "allow" })],

@@ -97,7 +97,7 @@ export interface ResolvedHttpOptions
 export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptions {
   const endpoints =
     options.socketPath === undefined
-      ? parseEndpoints(options.endpoints ?? "", options)
+      ? parseEndpoints(options.endpoints ?? "", { disableMtls: options.disableMtls })
       : [socketEndpoint(options.socketPath)];
   const several = endpoints.length > 1 ? httpTimeoutMsSeveral : httpTimeoutMsDefault;
   const common = resolveCommonOptions(options);
