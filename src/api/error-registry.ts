@@ -138,7 +138,7 @@ export const errorRegistry = {
   // 404, 405
   not_found: notFound(
     "no such path or object",
-    "check the spelling, and that the server is not older than this lockd",
+    "check the spelling",
   ),
   staged_state_missing: notFound(
     "the staged state is missing from the store",
