@@ -35,7 +35,7 @@ describe("calls", () => {
     expect(updated).toMatchObject({ new_version: 1, released: true, fencing_token: 1 });
     const again = await client.call("acquire", { ...taking("k"), return_state: true });
     expect(again).toMatchObject({ fencing_token: 2, state: { exists: true, version: 1, body } });
-    expect(client.of(0)).toEqual([[{ calls_max: 1024 }]]);
+    expect(client.of(0)).toEqual([[{ calls_max: 1024, version: "1.2.3" }]]);
   });
 
   test("bytes that are not UTF-8 travel as base64", async () => {

@@ -119,6 +119,14 @@ describe.for(["undici", "node"] as const)("with %s", (httpLibrary) => {
     expect(targets).not.toContain("/v1/acquire");
   });
 
+  test("a command that retries the question reports no doubt about its call", async () => {
+    const { url, targets } = await serverWith({ [versionPath]: [502, "Bad Gateway"] });
+    const lockd = at(url, { failureRetries: 1, commandRetries: { isAsked: true } });
+    const error = await failureOf(lockd.queues.enqueue({ queue: "q" }, Buffer.from("m")));
+    expect(error).toMatchObject({ code: "http_502", outcomeUnknown: false });
+    expect(targets).toEqual([versionPath, versionPath]);
+  });
+
   test("a refusal is not remembered, so the client goes on after the upgrade", async () => {
     const server = await serve(granting);
     const lockd = at(server.url);

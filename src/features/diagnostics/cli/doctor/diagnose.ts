@@ -166,7 +166,9 @@ function homeFindings(storeUrl: string, env: NodeJS.ProcessEnv): Finding[] {
  * @param bundle replaces `--bundle`, which may name a server bundle just for its storage key
  */
 function asClientOf(input: ConnectInput, server: string, bundle: string | undefined): ConnectInput {
-  return inputAt({ ...input, flags: { ...input.flags, bundle } }, [server]);
+  // The store has led to this server, so it is not ignored.
+  const typed = new Set([...input.typed].filter((flag) => flag !== "store"));
+  return inputAt({ ...input, typed, flags: { ...input.flags, bundle } }, [server]);
 }
 
 /** The client bundles that flags, variables, the context and the config file name. */

@@ -134,8 +134,8 @@ function healthFinding(label: string, { kind, level, text, fix }: HealthProblem)
 }
 
 /** True for the finding about a server that is there, but does not accept this client. */
-export function isRefusalFinding({ level, text }: Finding): boolean {
-  return level === "fail" && text.includes(refusing);
+export function isRefusalFinding({ level, name, text }: Finding): boolean {
+  return level === "fail" && (name === "server version" || text.includes(refusing));
 }
 
 export function errorFinding(label: string, error: unknown): Finding {

@@ -8,7 +8,10 @@ import {
   type CredentialSetup,
   credentialFindings,
 } from "../../../../../src/features/diagnostics/cli/doctor/credential-findings.ts";
-import { errorFinding } from "../../../../../src/features/diagnostics/cli/doctor/server-findings.ts";
+import {
+  errorFinding,
+  isRefusalFinding,
+} from "../../../../../src/features/diagnostics/cli/doctor/server-findings.ts";
 import {
   at,
   blocksOf,
@@ -135,4 +138,7 @@ test("a server that refuses the bundle is distinguished from one that is down", 
   expect(of("namespace_forbidden").level).toBe("ok");
   expect(of("tls_fatal")).toMatchObject({ level: "fail", fix: expect.stringContaining("auth") });
   expect(of("transport").fix).toContain("start it");
+  expect(of("server_too_old").fix).toContain("upgrade the server");
+  const answered = (["server_too_old", "transport"] as const).map(of).map(isRefusalFinding);
+  expect(answered).toEqual([true, false]);
 });
