@@ -94,7 +94,7 @@ export function checkArguments(method: string, parameters: Signature, args: unkn
     at += 1;
     // A falsy value omits an optional argument, as in `isUrgent && { priority }`.
     if (!value && name.endsWith("?") && !(value === "" && kind === "namespace")) continue;
-    if (typeof kind === "string" ? kindChecks[kind].is(value) : isObject(value)) {
+    if (typeof kind === "string" ? kindChecks[kind].is(value) : isOptions(value)) {
       if (typeof kind !== "string") checkOptions(method, kind, value as Fields, parameters);
       continue;
     }
@@ -136,7 +136,7 @@ export function checkOptions(
       throw invalidOption(`${method}: unknown option "${shown(name)}"; ${advice}`);
     }
     if (value === undefined || value === null) continue;
-    if (typeof kind === "string" ? !kindChecks[kind].is(value) : !isObject(value)) {
+    if (typeof kind === "string" ? !kindChecks[kind].is(value) : !isOptions(value)) {
       throw mismatch(method, name, kind, value);
     }
     if (typeof kind !== "string") checkOptions(`${method}: ${name}`, kind, value as Fields);
@@ -176,7 +176,14 @@ function describeValue(value: unknown): string {
   if (typeof value === "function") return "a function";
   if (Array.isArray(value)) return "an array";
   if (value instanceof Promise) return "a promise";
+  if (isObject(value) && !isOptions(value)) return `an instance of ${value.constructor.name}`;
   return isObject(value) ? "an object" : String(value);
+}
+
+/** These have no fields of their own, so `release(error)` would commit as `release({})` does. */
+function isOptions(value: unknown): boolean {
+  const isBuiltIn = value instanceof Error || value instanceof Date || value instanceof Map;
+  return !isBuiltIn && isObject(value);
 }
 
 export function isObject(value: unknown): value is Fields {

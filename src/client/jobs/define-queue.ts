@@ -160,7 +160,8 @@ async function receivedPayload({ queue, schema }: Definition, { message }: Consu
     value = message.payloadBytes === 0 ? null : await message.payload.json();
   } catch (error) {
     if (!(error instanceof SyntaxError || error instanceof NotText)) throw error;
-    throw new PermanentError(wrongPayload(queue, `it is not JSON: ${error.message}`).message);
+    const { message: reason } = wrongPayload(queue, `it is not JSON: ${error.message}`);
+    throw new PermanentError(reason, error instanceof NotText ? { cause: error } : {});
   }
   return schema === undefined ? value : checkedPayload({ queue, schema }, value, "payload");
 }
