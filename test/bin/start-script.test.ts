@@ -68,6 +68,7 @@ describe("lockd fails with one line, also under eval", () => {
     const stderr = expect.stringMatching(`^${line}.*\n$`);
     expect(run("status", "k")).toMatchObject({ status: 1, stdout: "", stderr });
     expect(run("acquire", "k", "--json")).toMatchObject({ status: 1, stdout: "", stderr });
+    expect(run("check", "server")).toMatchObject({ status: 3, stdout: "", stderr });
     const script = 'eval "$("$@" acquire k)" && echo went on';
     const evaluated = sandbox.run(["sh", "-c", script, "sh", ...command], { folders });
     expect(evaluated).toMatchObject({ status: 1, stdout: "", stderr });
