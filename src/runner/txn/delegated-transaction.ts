@@ -222,11 +222,7 @@ export abstract class DelegatedTransaction {
       return state;
     }
     // Without `decide`, the release of an unchanged key would leave the messages undecided.
-    await this.#release({ decide: true }).catch((error: unknown) => {
-      const isOlderServer = error instanceof LockdApiError && error.code === "invalid_body";
-      if (!isOlderServer) throw error;
-      return this.#release({});
-    });
+    await this.#release({ decide: true });
     return state;
   }
 

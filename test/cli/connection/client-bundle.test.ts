@@ -9,6 +9,7 @@ import { shellLines } from "../../../src/cli/output/eval-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { note } from "../../../src/cli/output/output.ts";
 import { Shell } from "../../../src/cli/shell/shell.ts";
+import { emptyState, encodeState, stateVariable } from "../../../src/cli/shell/shell-state.ts";
 import { releaseVariables } from "../../../src/cli/shell/shell-variables.ts";
 import { TestCa } from "../../support/certificates.ts";
 
@@ -155,12 +156,15 @@ test("the bundle is exported by its absolute path; release unsets only our own",
   const ours = (await connected({ ...host, bundle: relative })).mode.variables ?? {};
   expect(ours.LOCKD_CLIENT_BUNDLE).toBe(at("a$b.pem"));
   expect(await used(host, ours)).toBe("a$b.pem");
-  const releaseLines = (env: NodeJS.ProcessEnv) =>
-    shellLines(releaseVariables(new Shell(env), { key: "k" }));
+  const releaseLines = (exported: Record<string, string>, replaced = {}) => {
+    const state = encodeState({ ...emptyState, exported, replaced });
+    const shell = new Shell({ ...exported, [stateVariable]: state });
+    return shellLines(releaseVariables(shell, { key: "k" }));
+  };
   expect(releaseLines(ours)).toContain("unset LOCKD_CLIENT_BUNDLE\n");
   const users = (await connected(host, { LOCKD_CLIENT_BUNDLE: relative })).mode.variables ?? {};
   expect(users).toEqual({ LOCKD_CLIENT_BUNDLE: at("a$b.pem") });
-  expect(releaseLines(users)).not.toContain("BUNDLE");
+  expect(releaseLines(users, users)).not.toContain("unset LOCKD_CLIENT_BUNDLE");
 });
 
 test("inline, a server bundle names the store's key; a client bundle is ignored", async () => {

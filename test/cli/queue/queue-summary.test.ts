@@ -1,6 +1,5 @@
 /** Warnings about payloads that the store has lost. */
 import { expect, test } from "vitest";
-import { failure } from "../../../src/api/errors.ts";
 import type { QueueListRequest, QueueSummary } from "../../../src/api/queues.ts";
 import { lostPayloadLines } from "../../../src/cli/queue/queue-output.ts";
 import { checkedQueues } from "../../../src/client/queue/bulk-calls.ts";
@@ -23,15 +22,14 @@ test("a line for each queue that lost some", () => {
   ]);
 });
 
-test("a server that rejects checkPayloads is asked without it, page after page", async () => {
+test("every page of queues is checked", async () => {
   const requests: QueueListRequest[] = [];
   const list = async (request: QueueListRequest) => {
     requests.push(request);
-    if (request.checkPayloads) throw failure("invalid_body", "unknown field");
     const isFirst = request.cursor === undefined;
     return { queues: [summary(isFirst ? "a" : "b")], cursor: isFirst ? "next" : undefined };
   };
   const found = await checkedQueues({ list }, { namespace: "n" });
   expect(found.map(({ queue }) => queue)).toEqual(["a", "b"]);
-  expect(requests).toHaveLength(3);
+  expect(requests.map(({ checkPayloads }) => checkPayloads)).toEqual([true, true]);
 });

@@ -1,4 +1,4 @@
-/** Rates with prefetch through a server, and the nack's newer intents at an older one. */
+/** Rates with prefetch through a server, and the nack's intents `unseen` and `permanent`. */
 import { describe, expect, onTestFinished, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { createClient } from "../../../src/index.ts";

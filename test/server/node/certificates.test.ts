@@ -53,7 +53,6 @@ const listed = "# lost laptop\r\n00AB:CD  # ann\r\n\r\nclient\r\n0x1F\r\n";
 
 test.each([
   ["UTF-8 with a mark", Buffer.from(`\ufeff${listed}`)],
-  ["UTF-16 without a mark", Buffer.from(listed, "utf16le")],
   ["UTF-16", Buffer.from(`\ufeff${listed}`, "utf16le")],
 ])("a denylist in %s joins that of the bundle, however serials are spelt", async (_, denylist) => {
   const { open, logged } = place({
@@ -64,11 +63,11 @@ test.each([
   expect(logged("denylist.not_a_serial")).toMatchObject([{ level: "warn", line: 4, count: 1 }]);
 });
 
-test("a denylist may have comments in any encoding, but no serial is lost to one", () => {
-  const old = (text: string) => place({ denylist: Buffer.from(text, "latin1") }).open;
-  expect(old("1f # Müller\nnonsense\n")().inUse().denied).toEqual(["1f"]);
-  expect(old("1f\n\xa02f\n")).toThrow(/denylist, line 2, column 1: .*Windows-1252/);
-  expect(old("1f\n# two\n2\0f\0\r\0\n\0")).toThrow(/line 3, .*UTF-16/);
+test("a denylist that is not text is refused, so that no serial is lost", () => {
+  for (const text of ["1f # Müller\n", "1f\n\xa02f\n", "1f\n# two\n2\0f\0\r\0\n\0"]) {
+    const { open } = place({ denylist: Buffer.from(text, "latin1") });
+    expect(open).toThrow(/denylist: this is not UTF-8 text/);
+  }
 });
 
 test("a missing denylist, or a client's bundle, fails the start", () => {

@@ -354,13 +354,9 @@ export class MembershipReconciler {
     return true;
   }
 
-  /**
-   * A server that lacks a mount must not give the witness's vote to a directory of its own. Servers
-   * of other versions may not report a witness that was emptied, so they do not count.
-   */
-  #findsVoterAt(witness: string, { endpoint, version, silentWitnesses }: PolledIsland): boolean {
-    const isPeer = endpoint !== this.#deps.node.self && version === this.#deps.version;
-    return isPeer && !silentWitnesses?.includes(witness);
+  /** A server that lacks a mount must not give the witness's vote to a directory of its own. */
+  #findsVoterAt(witness: string, { endpoint, silentWitnesses }: PolledIsland): boolean {
+    return endpoint !== this.#deps.node.self && !silentWitnesses?.includes(witness);
   }
 
   async #advanceWatermarkIfDue(config: api.VoterConfig): Promise<void> {
