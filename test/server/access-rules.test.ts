@@ -88,6 +88,7 @@ test("responding without checking the access rule is a bug, and nothing is sent"
       correlationId: "c",
       search: "",
       server: {
+        version: "1.2.3",
         draining: false,
         announcesDrain: false,
         cluster: noCluster,

@@ -41,6 +41,7 @@ async function serving(body: () => AsyncIterable<Uint8Array>, size: number) {
 
 const lockd = {} as ServedLockd;
 const idle = {
+  version: "1.2.3",
   draining: false,
   announcesDrain: false,
   cluster: noCluster,

@@ -41,9 +41,11 @@ describe.each(releasesWith("postgres"))("%s", (release) => {
     const storeUrl = `disk://${folder}/program`;
     const lockd = open({ store: storeUrl });
     expect((await lockd.transactions.list({})).transactions).toMatchObject([{ state: "pending" }]);
-    const use = { lockd, mode: { kind: "inline", storeUrl }, say() {} } as Parameters<
-      typeof withRecovery
-    >[1];
+    const use = {
+      lockd,
+      mode: { kind: "inline", source: "--store", storeUrl },
+      say() {},
+    } as Parameters<typeof withRecovery>[1];
     await withRecovery({ url: database.url, source: "test" }, use, async (recovery, forwarder) => {
       expect((await recovery.settle({ takesOver: true })).unsettled).toEqual([]);
       await forwarder.takeOver();
