@@ -1,18 +1,28 @@
 /** A client asks for a server's version before its first call, and refuses an old one. */
 import { once } from "node:events";
-import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
-import type { AddressInfo } from "node:net";
+import {
+  createServer,
+  request as forward,
+  type IncomingMessage,
+  type ServerResponse,
+} from "node:http";
+import { type AddressInfo, connect } from "node:net";
+import type { Duplex } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { LockdProtocolError } from "../../../../src/api/errors.ts";
 import { versionPath } from "../../../../src/api/versions.ts";
+import { packetBodyBytesMax } from "../../../../src/api/websocket/protocol.ts";
 import type { HttpLockdOptions } from "../../../../src/client/transports/http/http-options.ts";
+import { SystemClock } from "../../../../src/platform/clock.ts";
+import type { Monotonic } from "../../../../src/ports/clock.ts";
 import { startRealServer } from "../../../support/real-server.ts";
 import { cut, failed, hang, ok } from "../../../support/scripted-server.ts";
 import { until } from "../../../support/until.ts";
 import { failureOf, httpLockdAt, lease, leaseResponse, serve } from "./http-fixture.ts";
 
 const request = { key: "orders/1", owner: "w1", ttlSeconds: 30, blockSeconds: -1 };
+const tooLargeForPacket = Buffer.from(JSON.stringify("x".repeat(packetBodyBytesMax)));
 const granting = () => ok(leaseResponse);
 
 type Reply = readonly [status: number, body: string, headers?: Record<string, string>];
@@ -54,6 +64,32 @@ async function realServer(version: string, port = 0) {
   const stop = () => (stopping ??= real.stop());
   onTestFinished(stop);
   return { ...real, stop, paths };
+}
+
+/** A proxy that keeps its clients' HTTP connections while the server behind it restarts. */
+async function proxyTo(port: number) {
+  let tunnel: Duplex | undefined;
+  const proxy = createServer({ keepAliveTimeout: 60_000 }, (incoming, response) => {
+    const { method, url: path, headers } = incoming;
+    const target = { host: "127.0.0.1", port, method, path, headers, agent: false };
+    const upstream = forward(target, (reply) => {
+      const kept = { ...reply.headers, connection: "keep-alive" };
+      reply.pipe(response.writeHead(reply.statusCode ?? 502, kept));
+    });
+    incoming.pipe(upstream.on("error", () => response.writeHead(502).end()));
+  });
+  proxy.on("upgrade", ({ url, headers }, socket) => {
+    const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
+    const upstream = connect(port, "127.0.0.1").on("error", () => socket.end());
+    upstream.write(`GET ${url} HTTP/1.1\r\n${lines.join("")}\r\n`);
+    tunnel = socket.on("error", () => {}).on("close", () => upstream.destroy());
+    socket.pipe(upstream).pipe(socket);
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void proxy.close().closeAllConnections());
+  const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  const cutWebSocket = () => tunnel && once(tunnel.end(), "close");
+  return { url, cutWebSocket };
 }
 
 describe.for(["undici", "node"] as const)("with %s", (httpLibrary) => {
@@ -188,6 +224,52 @@ describe.for(["undici", "node"] as const)("with %s", (httpLibrary) => {
     expect([server.versionChecks, server.requests.length]).toEqual([2, 1]);
   });
 
+  test("a call whose question was cut off is known not to have run", async () => {
+    const server = await serve(granting);
+    server.version = cut;
+    const lockd = at(server.url, { failureRetries: 0 });
+    const error = await failureOf(lockd.update(lease, Buffer.from("{}")));
+    expect(error).toMatchObject({ outcomeUnknown: false });
+    expect(server.requests).toEqual([]);
+  });
+
+  test("the time of the question counts towards the call's timeout", async () => {
+    const server = await serve(() => hang);
+    const timeoutMs = 3_600_000;
+    /** Jumps to just before the deadline when the server gets the question. */
+    class JumpingClock extends SystemClock {
+      override monotonicMs(): Monotonic {
+        return (super.monotonicMs() +
+          (server.versionChecks > 0 ? timeoutMs - 200 : 0)) as Monotonic;
+      }
+    }
+    const lockd = at(server.url, { clock: new JumpingClock(), failureRetries: 0 });
+    await expect(lockd.describe(request, { timeoutMs })).rejects.toMatchObject({ code: "timeout" });
+  });
+
+  test("a waiting acquire leaves an endpoint that is silent on the question", async () => {
+    const [frozen, healthy] = await Promise.all([serve(granting), serve(granting)]);
+    frozen.version = hang;
+    const lockd = at([frozen.url, healthy.url], { httpTimeoutMs: 200 });
+    await lockd.acquire({ ...request, blockSeconds: 3_600 });
+    expect([frozen.requests.length, healthy.requests.length]).toEqual([0, 1]);
+  });
+
+  test("a downgrade behind a proxy is noticed when the WebSocket breaks", async () => {
+    const current = await realServer("0.9.0");
+    const port = Number(new URL(current.url).port);
+    const proxy = await proxyTo(port);
+    const lockd = at(proxy.url, { wire: "first" });
+    const held = await lockd.acquire(request);
+    await lockd.update(held, tooLargeForPacket);
+    expect(current.paths).toContain(versionPath);
+    await proxy.cutWebSocket();
+    await current.stop();
+    const old = await realServer("0.8.0", port);
+    await expect(lockd.acquire(request)).rejects.toMatchObject({ code: "server_too_old" });
+    expect(await old.lockd.status(request)).toMatchObject({ held: false });
+  });
+
   test("a call that begins just before close() is still made", async () => {
     const server = await serve(granting);
     const lockd = at(server.url, { closeTimeoutMs: 30_000 });
@@ -198,9 +280,7 @@ describe.for(["undici", "node"] as const)("with %s", (httpLibrary) => {
   test.for(["never", "first"] as const)("a downgrade is noticed with wire %s", async (wire) => {
     const current = await realServer("0.9.0");
     const lockd = at(current.url, { wire });
-    await lockd.acquire(request);
-    // Only HTTP carries this call.
-    await lockd.storeId({});
+    await lockd.update(await lockd.acquire(request), tooLargeForPacket);
     await current.stop();
     const old = await realServer("0.8.0", Number(new URL(current.url).port));
     // The client reads the end of its connections in the next turns of the event loop.
