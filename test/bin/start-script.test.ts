@@ -54,6 +54,24 @@ describe("which Node.js", () => {
     expect(startedNode(linked("prefix", "old"), sandbox.node("own", "new"))).toBe("own");
   });
 
+  test.each([
+    ["v8.17.0", "own"],
+    ["v18.20.8", "own"],
+    ["v24.11.0", "own"],
+    ["v25.9.0", "own"],
+    ["v26.0.0", "prefix"],
+    ["v100.0.0", "prefix"],
+  ])("with %s beside the link and a new one on the PATH, %s is used", (version, used) => {
+    const link = linked("prefix", "new");
+    const node = path.join(path.dirname(link), "node");
+    const printVersion = `\n[ "$1" = --version ] && echo ${version} && exit\n`;
+    writeFileSync(
+      node,
+      readFileSync(node, "utf8").replace("\n", () => printVersion),
+    );
+    expect(startedNode(link, sandbox.node("own", "new"))).toBe(used);
+  });
+
   test("one beside the link is ignored in a folder such as /tmp", () => {
     const link = linked("prefix", "new");
     chmodSync(path.dirname(link), 0o1777);
