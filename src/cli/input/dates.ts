@@ -55,8 +55,8 @@ function parseDate(provided: string, what: string): number {
   const local = orUndefined(() =>
     Temporal.PlainDateTime.from(`${day}T${time}${seconds.slice(0, 13)}`),
   );
-  const timeZone = zone?.replace(/^[a-z]+$/i, "UTC") ?? machineZone();
-  if (local === undefined || !orUndefined(() => local.toZonedDateTime(timeZone))) {
+  const timeZone = zone?.replace(/^[a-z]+$/i, "UTC") ?? (local && machineZone(local));
+  if (!local || !timeZone || !orUndefined(() => local.toZonedDateTime(timeZone))) {
     const forms = '30d, 2031-03-01, "2031-03-01 09:00" or 2031-03-01T09:00:00+02:00';
     throw new UsageError(`${what} "${text}" is not a duration or a date; write ${forms}`);
   }
@@ -72,8 +72,13 @@ function parseDate(provided: string, what: string): number {
   return at.epochMilliseconds;
 }
 
-/** With `TZ=JST-9` or a path in `TZ`, the zone has only an offset, and `Temporal.Now` says UTC. */
-function machineZone(): string {
-  const { timeZone = "Etc/Unknown" } = new Intl.DateTimeFormat().resolvedOptions();
-  return timeZone === "Etc/Unknown" ? new Date().toTimeString().slice(12, 17) : timeZone;
+/**
+ * `Date` knows the machine's offset. The name from `Intl` is missing or wrong for a `TZ` in the
+ * form of POSIX, such as `JST-9` or `GMT+2`, so it counts only if it gives the same time.
+ */
+function machineZone(local: Temporal.PlainDateTime): string {
+  const date = new Date(local.toString());
+  const { timeZone } = new Intl.DateTimeFormat().resolvedOptions();
+  const namedMs = orUndefined(() => local.toZonedDateTime(timeZone).epochMilliseconds);
+  return timeZone && namedMs === date.getTime() ? timeZone : date.toTimeString().slice(12, 17);
 }

@@ -46,7 +46,9 @@ test.each([
 test.each([
   ["JST-9", "2030-03-01T00:00:00Z"],
   ["", "2030-03-01T09:00:00Z"],
-])("TZ=%s has an offset but no name", (zone, moment) => {
+  ["GMT+2", "2030-03-01T11:00:00Z"],
+  ["GMT-3", "2030-03-01T06:00:00Z"],
+])("TZ=%s has an offset but no usable name", (zone, moment) => {
   vi.stubEnv("TZ", zone);
   expect(nowMs + msUntil("2030-03-01 09:00", "--delay", nowMs)).toBe(Date.parse(moment));
 });
