@@ -2,7 +2,7 @@
 import { failure } from "../../../../api/errors.ts";
 import { utf8Text } from "../../../../platform/bytes/buffers.ts";
 import { base64Chunks } from "../../../../platform/bytes/chunks.ts";
-import { NotText, readTextChunks } from "../../../../platform/bytes/text-encoding.ts";
+import { markOf, NotText, readTextChunks } from "../../../../platform/bytes/text-encoding.ts";
 import type { FileValue } from "./built-value.ts";
 
 /** Opens a local file; called once or twice for each file value. */
@@ -18,14 +18,27 @@ export async function* fileString(value: FileValue, open: OpenFile): AsyncGenera
   yield quoteMark;
 }
 
+/** Audio samples can begin like the mark of UTF-16. Such text has ASCII, and no control codes. */
 async function isText({ file }: FileValue, open: OpenFile): Promise<boolean> {
+  let isWide: boolean | undefined;
+  let hasAscii = false;
+  async function* bytes(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of open(file)) {
+      isWide ??= markOf(chunk)?.startsWith("utf-16") === true;
+      yield chunk;
+    }
+  }
   try {
-    for await (const _ of readTextChunks(open(file), file));
-    return true;
+    for await (const utf8 of readTextChunks(bytes(), file)) {
+      const text = isWide ? utf8Text(utf8) : " ";
+      if (/[^\P{Cc}\t\n\f\r]|\p{Noncharacter_Code_Point}/u.test(text)) return false;
+      hasAscii ||= /[\n -~]/.test(text);
+    }
   } catch (error) {
     if (error instanceof NotText) return false;
     throw error;
   }
+  return !isWide || hasAscii;
 }
 
 async function* escapedText({ file }: FileValue, open: OpenFile): AsyncGenerator<Uint8Array> {
