@@ -56,7 +56,7 @@ it.each<[string, (lockd: Loose) => unknown]>([
   ],
   ["not an instance of Date", (l) => l.enqueue("q", "x", new Date())],
   ["not an instance of Map", (l) => l.acquire("k", { backoff: new Map() })],
-  ["not an instance of Error", (l) => l.tryAcquire("k", new Error("x"))],
+  ["not an instance of Error", (l) => l.describe("k", new Error("x"))],
   ['"indoubt"; did you mean inDoubt', (l) => l.txn.list({ indoubt: true })],
   ['"region"; did you mean awsRegion', () => open({ store: "mem://", blobs: { region: "eu" } })],
   ["logger must be an object with the method warn", () => open({ store: "mem://", logger: work })],

@@ -255,7 +255,7 @@ describe.for(["undici", "node"] as const)("with %s", (httpLibrary) => {
     expect([frozen.requests.length, healthy.requests.length]).toEqual([0, 1]);
   });
 
-  test("a downgrade behind a proxy is noticed when the WebSocket breaks", async () => {
+  test.for(["breaks", "closes"])("a downgrade is noticed when a WebSocket %s", async (how) => {
     const current = await realServer("0.9.0");
     const port = Number(new URL(current.url).port);
     const proxy = await proxyTo(port);
@@ -263,8 +263,10 @@ describe.for(["undici", "node"] as const)("with %s", (httpLibrary) => {
     const held = await lockd.acquire(request);
     await lockd.update(held, tooLargeForPacket);
     expect(current.paths).toContain(versionPath);
-    await proxy.cutWebSocket();
+    if (how === "breaks") await proxy.cutWebSocket();
     await current.stop();
+    // The client reads the end of its connections in the next turns of the event loop.
+    await setTimeout(50);
     const old = await realServer("0.8.0", port);
     await expect(lockd.acquire(request)).rejects.toMatchObject({ code: "server_too_old" });
     expect(await old.lockd.status(request)).toMatchObject({ held: false });
