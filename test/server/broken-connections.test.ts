@@ -186,6 +186,7 @@ const respondingAtOnce = [
   "/v1/txn/resolve",
   "/v1/tc/enroll",
   "/openapi.json",
+  "/v1/x/version",
   "/v1/x/revocations",
   "/v1/x/revocations/add",
   "/v1/x/revocations/clients",
