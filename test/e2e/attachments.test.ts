@@ -1,10 +1,12 @@
 /** The attachment commands, end to end. */
+
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { withVersion } from "../support/version-response.ts";
 import { Sandbox } from "./sandbox.ts";
 
 let sandbox: Sandbox;
@@ -105,10 +107,12 @@ describe.concurrent("attachments", () => {
   });
 
   test("a download that breaks off leaves no file and ends with 8", async () => {
-    const server = createServer((_request, response) => {
-      response.writeHead(200, { "Content-Length": "1000000", "X-Attachment-Size": "1000000" });
-      response.write(randomBytes(200_000), () => response.destroy());
-    });
+    const server = createServer(
+      withVersion((_request, response) => {
+        response.writeHead(200, { "Content-Length": "1000000", "X-Attachment-Size": "1000000" });
+        response.write(randomBytes(200_000), () => response.destroy());
+      }),
+    );
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     try {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -126,10 +130,12 @@ describe.concurrent("attachments", () => {
 
   test("a download with a wrong checksum leaves no file", async () => {
     const sum = "0".repeat(64);
-    const server = createServer((_request, response) => {
-      response.writeHead(200, { "Content-Length": "4", "X-Attachment-SHA256": sum });
-      response.end("four");
-    });
+    const server = createServer(
+      withVersion((_request, response) => {
+        response.writeHead(200, { "Content-Length": "4", "X-Attachment-SHA256": sum });
+        response.end("four");
+      }),
+    );
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     try {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;

@@ -119,7 +119,7 @@ test("the consumers of several clients hear of their losses, and close", slow, a
         begun.resolve({ lockd, done });
         await done;
       }
-      startConsumers(lockd, [{ queue, options: { visibilityMs }, handler }]);
+      startConsumers(lockd, [{ queue, subscribe: { visibilityMs }, handler }]);
       return await begun.promise;
     }
     const untilLost = ({ signal }) => once(signal, "abort");
@@ -148,7 +148,7 @@ test("no call on a group's shared log is synchronous", slow, async (context) => 
   mkdirSync(directory);
   chmodSync(directory, 0o2770);
   const work = `
-    const lockd = await openLockd({ store: store.replace("?shared=1", ""), disableMtls: true });
+    const lockd = await openLockd({ store: store.replace("?shared=1", "") });
     const save = (lease) => sleep(50).then(() => lease.save({ text: "x".repeat(5_000_000) }));
     await Promise.all([lockd.withLease("a", save), lockd.withLease("a", save)]);
     await lockd.enqueue("jobs", "x".repeat(100_000));

@@ -173,9 +173,8 @@ test("what a killed server had committed is found", async () => {
 });
 
 describe("namespace and index", () => {
-  test("making keys exact says what it costs, and keeps spellings apart", async () => {
+  test("making keys exact keeps spellings apart", async () => {
     const set = await run("namespace", "set", "keys", "exact", "-n", "ids");
-    expect(set.stderr).toContain("refuses the whole store");
     expect(JSON.parse(set.stdout).keys).toBe("exact");
     const both = await run("run", "-n", "ids", "User:1", "--also", "user\\:1", "--", "true");
     expect(both.code).toBe(0);

@@ -1,8 +1,10 @@
 /** Bulk `queue dlq redrive` against a slow server: progress and signals. */
+
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { withVersion } from "../support/version-response.ts";
 import { Sandbox } from "./sandbox.ts";
 
 /** Milliseconds for each batch. */
@@ -19,7 +21,7 @@ beforeEach(async () => {
   sandbox = new Sandbox();
   redriven = 0;
   batchMs = 400;
-  server = createServer((request, response) => void respond(request, response));
+  server = createServer(withVersion((request, response) => void respond(request, response)));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 });

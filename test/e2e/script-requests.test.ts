@@ -24,7 +24,8 @@ async function run(script: string, interfere?: Interference) {
   const proxy = createServer(async (incoming, outgoing) => {
     const target = new URL(incoming.url ?? "", url);
     const name = target.pathname.split("/").at(-1) ?? "";
-    requests.push(name);
+    // Each command also asks for the version once.
+    if (name !== "version") requests.push(name);
     const count = requests.filter((one) => one === name).length;
     if ((await interfere?.(name, count, lockd)) === "drop") return void outgoing.destroy();
     const { method, headers } = incoming;
