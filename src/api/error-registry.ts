@@ -136,10 +136,7 @@ export const errorRegistry = {
     { status: 403, exit: exitCodes.denied },
   ),
   // 404, 405
-  not_found: notFound(
-    "no such path or object",
-    "check the spelling",
-  ),
+  not_found: notFound("no such path or object", "check the spelling"),
   staged_state_missing: notFound(
     "the staged state is missing from the store",
     "roll back, then run `lockd verify store`",
