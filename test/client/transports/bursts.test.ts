@@ -7,6 +7,7 @@ import type { ClientBase } from "../../../src/client/calls/client-base.ts";
 import { lanePlaces } from "../../../src/client/transports/http/call-places.ts";
 import { EndpointSender } from "../../../src/client/transports/http/endpoint-sender.ts";
 import { OutgoingCall } from "../../../src/client/transports/http/outgoing-call.ts";
+import { VersionChecks } from "../../../src/client/transports/http/version-checks.ts";
 import { Lanes } from "../../../src/client/transports/lanes.ts";
 import { createClient, type LeaseSession, type Lockd, openLockd } from "../../../src/index.ts";
 import type { WireUse } from "../../../src/platform/client-ports.ts";
@@ -40,6 +41,12 @@ async function served(wire: WireUse = "never") {
     isOwnershipLoss: () => false,
     status: () => expect.unreachable(),
   };
+  // Calls must reach a stalling server, not wait in the client for its version.
+  const { hasPassed } = VersionChecks.prototype;
+  VersionChecks.prototype.hasPassed = function (this: VersionChecks, endpoint) {
+    return stall.isOn || hasPassed.call(this, endpoint);
+  };
+  onTestFinished(() => void Object.assign(VersionChecks.prototype, { hasPassed }));
   const server = await startRealServer({ serverOptions: { gate } });
   const front = await Front.before(server.url);
   const clock = new ManualClock();
