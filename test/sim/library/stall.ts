@@ -2,8 +2,10 @@
  * Progress after a stall: a steady load of reads over HTTP, each with a time limit, returns to its
  * rate. A call that gives up costs its connection, and a new one takes two more round trips.
  */
+import { versionPath } from "../../../src/api/versions.ts";
 import { Connections } from "../../../src/client/transports/http/connections.ts";
 import type { RequestDispatcher } from "../../../src/client/transports/http/http-transport.ts";
+import { versionBody } from "../../support/version-response.ts";
 import { replaced } from "../replaced.ts";
 import { Aborted, Program } from "./program.ts";
 import type { Stage } from "./stage.ts";
@@ -72,8 +74,10 @@ function dispatcherOf({ scheduler }: Stage, link: Link): RequestDispatcher {
     const stalledMs = scheduler.now < link.stallFromMs ? 0 : link.stallUntilMs - scheduler.now;
     const response = scheduler.after(Math.max(0, stalledMs) + roundTrips * link.roundTripMs, () => {
       idleConnections += 1;
-      const status = path.startsWith("/readyz") ? 200 : 204;
-      handler.onResponseStart(controller, status, { "content-length": "0" });
+      const body = Buffer.from(path === versionPath ? versionBody : "");
+      const status = path.startsWith("/readyz") || body.length > 0 ? 200 : 204;
+      handler.onResponseStart(controller, status, { "content-length": `${body.length}` });
+      if (body.length > 0) handler.onResponseData(controller, body);
       handler.onResponseEnd(controller);
     });
     const abort = (): void => {
