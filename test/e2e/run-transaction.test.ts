@@ -5,6 +5,9 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ConnectedSandbox, transports } from "./connected-sandbox.ts";
 import type { ProcessResult } from "./sandbox.ts";
 
+/** A renewal would stop a command that has released its key, and a busy machine would reach one. */
+const unrenewed = ["--ttl", "30m"];
+
 describe.concurrent.each(transports)("%s", (transport) => {
   let sandbox: ConnectedSandbox;
   beforeAll(async () => {
@@ -15,14 +18,10 @@ describe.concurrent.each(transports)("%s", (transport) => {
   const lockd = (...words: string[]) => sandbox.lockd(...words);
   const drained = (queue: string) => sandbox.drainQueue(queue);
 
-  async function run(
-    key: string,
-    script: string,
-    flags: readonly string[] = [],
-  ): Promise<ProcessResult> {
+  async function run(key: string, script: string): Promise<ProcessResult> {
     const TMPDIR = mkdtempSync(path.join(sandbox.directory, "tmp-"));
     const command = ["--", "sh", "-c", `set -e\n${script}`];
-    const words = ["run", key, ...flags, ...sandbox.storeFlags, ...command];
+    const words = ["run", key, ...unrenewed, ...sandbox.storeFlags, ...command];
     const ended = await sandbox.run(words, { env: { ...sandbox.pathEnv(), TMPDIR } });
     expect(readdirSync(TMPDIR)).toEqual([]);
     return ended;
@@ -52,7 +51,7 @@ describe.concurrent.each(transports)("%s", (transport) => {
     ["below-proc", "/proc/none", "lockd release"],
   ])("a change is committed although TMPDIR is unusable: %s", async (key, TMPDIR, last) => {
     const command = ["--", "sh", "-ec", `lockd update -d '{"n":1}'; ${last}`];
-    const words = ["run", key, ...sandbox.storeFlags, ...command];
+    const words = ["run", key, ...unrenewed, ...sandbox.storeFlags, ...command];
     const { code, stderr } = await sandbox.run(words, { env: { ...sandbox.pathEnv(), TMPDIR } });
     expect(code, stderr).toBe(0);
     expect([await stateOf(key), await isHeld(key)]).toEqual([{ n: 1 }, false]);

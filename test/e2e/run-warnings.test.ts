@@ -53,14 +53,17 @@ test.each([
   "take a; put; free; lockd acquire b --json",
   "put; begin; take a; put; lockd txn commit",
   "take a; put; free; begin; take b; put",
-  "put; lockd run a -- sh -c 'lockd update -d 1; lockd release'",
+  "put; lockd run a --ttl 10m -- sh -c 'lockd update -d 1; lockd release'",
 ])("a run of `%s` warns of nothing", async (command) => {
   expect(await stderrOfRun(command)).not.toContain("warning");
 });
 
 test("a run that fails does not warn of what stays staged", async () => {
   const files = { "command.sh": "take a; put; free; take b; put; exit 3" };
-  const { lines, stderr } = await run("lockd run lock -- sh command.sh || echo $?", files);
+  const { lines, stderr } = await run(
+    "lockd run lock --ttl 10m -- sh command.sh || echo $?",
+    files,
+  );
   expect(lines).toEqual(["3"]);
   expect(stderr).not.toContain("warning");
 });

@@ -166,7 +166,8 @@ test.each([
   ["put; free --rollback", "exit 0", "job=null FREE"],
   ["take lock; put -k job; free lock", "exit 0", "job=1 FREE"],
 ])("lockd run of `%s` ends with %s", async (command, ...expected) => {
-  const { lines } = await run('set +e; lockd run job -- sh job.sh; echo "exit $?"; show job', {
+  const script = 'set +e; lockd run job --ttl 10m -- sh job.sh; echo "exit $?"; show job';
+  const { lines } = await run(script, {
     "job.sh": command,
     "lock.sh": "take lock; free --rollback",
     "change.sh": "take lock; put; free --rollback",
