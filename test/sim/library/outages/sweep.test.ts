@@ -40,6 +40,38 @@ describe("the sweep finds", { timeout }, () => {
       [failures, "const unwindingMsMax = 100;", "const unwindingMsMax = 0;"],
     ],
     [
+      "a nack that counts an outage as a failure",
+      "dead letters",
+      "a worker that calls lockd",
+      [
+        "client/queue/send-nack",
+        "if (!counts || (failure ?? blamesOutage) === undefined)",
+        "if (1)",
+      ],
+    ],
+    [
+      "a release that leaves the messages of its id undecided",
+      "told",
+      "withLease of an unchanged key, joined by a message",
+      ["client/leases/release", "lease.commitsMessages || undefined", "undefined"],
+    ],
+    [
+      "rollbacks that each wait for a dead server",
+      "prompt",
+      "six releases",
+      [
+        failures,
+        "Math.min(call.leaseLeftMs?.() ?? 0, failure.leftMs())",
+        "call.leaseLeftMs?.() ?? 0",
+      ],
+    ],
+    [
+      "a warning of a rollback that follows the program's own commit",
+      "quiet",
+      "a rollback in finally",
+      [session, "lease.isCommitted && lease.isReleasedUnasked;", "lease.isCommitted;"],
+    ],
+    [
       "a failure that is remembered for too long",
       "as before",
       "a release a moment after a rollback",
