@@ -176,12 +176,12 @@ function describeValue(value: unknown): string {
   if (typeof value === "function") return "a function";
   if (Array.isArray(value)) return "an array";
   if (value instanceof Promise) return "a promise";
-  if (isObject(value) && !isOptions(value)) return `an instance of ${value.constructor.name}`;
-  return isObject(value) ? "an object" : String(value);
+  if (!isObject(value)) return String(value);
+  return isOptions(value) ? "an object" : `an instance of ${Object(value).constructor.name}`;
 }
 
 /** These have no fields of their own, so `release(error)` would commit as `release({})` does. */
-function isOptions(value: unknown): boolean {
+export function isOptions(value: unknown): value is Fields {
   const isBuiltIn = value instanceof Error || value instanceof Date || value instanceof Map;
   return !isBuiltIn && isObject(value);
 }
