@@ -207,8 +207,8 @@ export interface StateAccess {
   ): Promise<{ version: number; queryHidden?: boolean }>;
   remove(options?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }>;
   /**
-   * Replaces the state, commits and releases, in one round trip. After
-   * a failure the lease is no longer renewed.
+   * Replaces the state, commits and releases, in one round trip. After a failure the lease is no
+   * longer renewed.
    * @throws ConflictError, LeaseLostError
    */
   updateAndRelease(body: BodyInput, options?: Call<UpdateOptions>): Promise<UpdateResult>;

@@ -26,7 +26,7 @@ const witnessPollMs = 60_000;
 
 interface Dependencies
   extends Pick<IslandServices, "random" | "fanOut" | "forgetIntervalMs" | "ended" | "log">,
-    Pick<IslandServices, "backendHash" | "version">,
+    Pick<IslandServices, "backendHash">,
     WatermarkDependencies {
   readonly proposer: Proposer;
   readonly reconfigurer: Reconfigurer;
