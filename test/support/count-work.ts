@@ -46,6 +46,9 @@ const idleTurns = 10;
 /** Node.js makes some of the promises, and may change their number. */
 const promiseSlack = 3;
 
+/** On macOS, a write to the journal is followed by a call that empties the drive's cache. */
+const promisesPerSync = process.platform === "darwin" ? 10 : 0;
+
 /** The work of one cycle. Nothing else may run in this process meanwhile. */
 export async function countWork(mode: Mode, program: Program): Promise<Work> {
   const cycle = await program(await open(mode));
@@ -81,7 +84,8 @@ export function expectWork(found: Work, pinned: Work): void {
   const grown =
     `A cycle makes ${found.promises} promises instead of ${pinned.promises}; each call of an ` +
     `async function, each await and each then makes one. ${advice}`;
-  expect.soft(found.promises, grown).toBeLessThanOrEqual(pinned.promises + promiseSlack);
+  const promisesMax = pinned.promises + promiseSlack + promisesPerSync * pinned.syncs;
+  expect.soft(found.promises, grown).toBeLessThanOrEqual(promisesMax);
 }
 
 function noWork(): { calls: string[]; syncs: number; records: number; promises: number } {
