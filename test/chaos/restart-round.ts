@@ -91,7 +91,7 @@ export class Round {
       const error = await ended;
       const [a, b] = [await this.#stateOf(`${name}/a`), await this.#stateOf(`${name}/b`)];
       const { from = 100, to = 100 } = { ...a, ...b };
-      if (from + to !== 200) faults.push(`${name} has left ${from} and ${to}`);
+      if (from + to !== 200) faults.push(`${name} has left ${from} and ${to}, after ${error}`);
       if (to === 110) done.add(name);
       if (moment !== "back" && (!waits || (await waitedMs) > waitMsMax)) continue;
       owed.add(name);
