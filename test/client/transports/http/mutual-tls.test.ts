@@ -47,6 +47,13 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
   );
 
   test("a further connection resumes the session of the first", async () => {
+    // undici refers to its sessions weakly, so a garbage collection would take them.
+    const sessions: Buffer[] = [];
+    const { connect } = tls;
+    const keeping = vi
+      .spyOn(tls, "connect")
+      .mockImplementation((...given) => connect(...given).on("session", (s) => sessions.push(s)));
+    onTestFinished(() => keeping.mockRestore());
     const front = await tlsFront(server, backend.url);
     const lockd = client(front.url);
     await lockd.status(key);
